@@ -177,6 +177,7 @@ class SystemdEnvironment(msgspec.Struct, frozen=True, kw_only=True):
     watchdog_seconds: float = 0.0
     journal: bool = False
     sockets: dict[str, int] = {}
+    boot_id: str = ""  # only the master's unit passes it
 
 
 def listed_kubeconfigs() -> list[Path]:
@@ -305,6 +306,7 @@ def systemd_environment(environ: Mapping[str, str] = os.environ) -> SystemdEnvir
         watchdog_seconds=int(microseconds) / 1e6 if is_for_this_process and is_whole_number(microseconds) else 0.0,
         journal="JOURNAL_STREAM" in environ,
         sockets=_inherited_sockets(environ),
+        boot_id=environ.get("BOOT_ID", ""),
     )
 
 

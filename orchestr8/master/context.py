@@ -16,7 +16,7 @@ from orchestr8.master.sources import git
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status.cluster_status import PortProbe
 from orchestr8.master.status.problems.sources import CheckProgram
-from orchestr8.master.status.reboot_check import RebootReason
+from orchestr8.master.status.reboot_check import Rebooter, RebootReason
 from orchestr8.master.trust.keeper import TrustStorage
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.encrypted import EncryptedDisk
@@ -52,5 +52,6 @@ class MasterContext:
     deliver: delivery.Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
     reboot_reason: RebootReason | None = None  # None: the host's updates are not checked
+    rebooter: Rebooter | None = None  # None: the master cannot have its host rebooted
     probe_worker: WorkerProbe | None = None  # None: only a heartbeat shows that a host has finished booting
     check_program: CheckProgram = lambda name: ""

@@ -70,7 +70,7 @@ from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, C
 from orchestr8.master.status.doctor import ClusterDoctor
 from orchestr8.master.status.issuer_checks import IssuerChecks
 from orchestr8.master.status.membership import MasterMembership
-from orchestr8.master.status.reboot_check import read_reboot_reason
+from orchestr8.master.status.reboot_check import RebootCheck, own_rebooter, read_reboot_reason
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.metrics import volume_series
@@ -164,6 +164,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 deliver=deliver,
                 history=EncryptedDisk(history, keys),
                 reboot_reason=read_reboot_reason,
+                rebooter=own_rebooter(),
                 probe_worker=is_worker_listening,
                 check_program=check_program,
             )
@@ -356,6 +357,8 @@ def _api_deps(
     port, probe = settings.master.api_port, context.knock
     api_ports = ApiPortChecks(store.node_id, port, probe) if probe is not None else None
     manager = backups.keeper if backups is not None else None
+    reboots = RebootCheck(store, nodes.workers, context.reboot_reason, context.rebooter)
+    rpc_service.include(reboots.service())
     cluster_status = ClusterStatus(
         store,
         masters,
@@ -368,7 +371,7 @@ def _api_deps(
         keeper,
         context.ping,
         failover,
-        context.reboot_reason,
+        reboots,
         context.check_program,
     )
     rpc_service.include(cluster_status.service())
@@ -400,6 +403,7 @@ def _api_deps(
             report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
         ),
         audit=context.audit,
+        ask_master_host=reboots.ask,
         before_update=snapshot_before_update,
         executor=FairExecutor(context.clock.processor_seconds),
     )

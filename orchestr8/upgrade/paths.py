@@ -26,6 +26,10 @@ class UpgradePaths:
         return self.run / role / "upgrade-request"
 
     @property
+    def reboot_request(self) -> Path:
+        return self.run / "master" / "reboot-request"
+
+    @property
     def outcome(self) -> Path:
         return self.run / _OWN / "outcome.json"
 

@@ -34,6 +34,24 @@ def test_a_shutdown_stops_ordinary_pods_before_critical_ones(cluster: Cluster) -
         cluster.pod_when(name, lambda item: item["status"]["containerStatuses"][0]["restartCount"] == 1)
 
 
+def test_root_reboots_at_the_masters_request_only_for_a_pending_update(cluster: Cluster) -> None:
+    """The worker is stopped, as on a master that has none. The window's side is in the simulation."""
+    vm = cluster.vm
+    request = "runuser -u orchestr8 -- touch /run/orchestr8/master/reboot-request"
+    boot_id = vm.run("tr -d - </proc/sys/kernel/random/boot_id").strip()
+    assert f"BOOT_ID={boot_id}" in vm.run("systemctl show -P Environment orchestr8-master")
+    for step, refusal in (("true", "no update requires it"), ("touch /run/reboot-required", "it runs a worker")):
+        vm.run(f"{step}; {request}")
+        until(refusal, lambda refusal=refusal: refusal in vm.run("journalctl -o cat -u orchestr8-reboot"))
+    vm.run("systemctl stop orchestr8-worker")
+    vm.attempt(request)
+    until("the host shuts down", lambda: not vm.is_on)  # qemu exits instead of rebooting
+    vm.power_off()
+    vm.power_on()
+    cluster.wait_until_started()
+    assert boot_id not in vm.run("systemctl show -P Environment orchestr8-master")
+
+
 def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Cluster) -> None:
     vm = cluster.vm
     count = "$(ls -d /var/lib/containers/storage/overlay-containers/*/ 2>/dev/null | wc -l)"

@@ -28,7 +28,10 @@ PodDocument = dict[str, Any]
 
 
 class DrainParameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
-    """The options of `orchestr8 drain`. ``window`` is the start of the maintenance window that requested the drain."""
+    """The options of `orchestr8 drain`. ``window`` is the start of the maintenance window that requested the drain.
+
+    The ``nodes`` of a window can end with masters that have no worker.
+    """
 
     nodes: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=_NODES_MAX)]
     reboot: bool = False

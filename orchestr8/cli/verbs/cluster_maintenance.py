@@ -137,7 +137,9 @@ def _print_window(cluster: Cluster, described: dict[str, Any]) -> None:
     ]
     lines += [] if lines[1:] else ["No node reports that it needs a reboot."]
     if others := described["mastersWithoutWorker"]:
-        lines.append(f"Not covered, because they have no worker: {', '.join(others)}. For these, see orchestr8 status")
+        lines.append(
+            f"Masters without a worker: {', '.join(others)}. To see whether they need a reboot: orchestr8 status"
+        )
     for each in cluster.api.get(DRAINS_PATH)["items"]:
         if each["parameters"].get("reboot") and not each["isFinished"]:
             lines.append("Hosts are being rebooted. To follow or stop that: orchestr8 drain --follow, or --cancel")

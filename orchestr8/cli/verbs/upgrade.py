@@ -59,11 +59,15 @@ Examples:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print the state once.")
 @click.option("--carry-out", is_flag=True, hidden=True)  # these two flags are for orchestr8-upgrade.service
 @click.option("--place-units", is_flag=True, hidden=True)
+@click.option("--reboot-if-required", is_flag=True, hidden=True)  # for orchestr8-reboot.service
 @with_cluster_opener
 def upgrade(open_cluster: Callable[[], Cluster], source: str | None, output_format: str | None, **options: Any) -> None:
     """Upgrade or roll back every host in the cluster."""
     if options["carry_out"] or options["place_units"]:
         _run_local_step(carry_out=options["carry_out"])
+        return
+    if options["reboot_if_required"]:
+        _reboot_if_required()
         return
     verbs = [verb for verb in ("pause", "resume", "rollback") if options[verb]]
     params = _params(options)
@@ -104,6 +108,14 @@ def _params(options: _Json) -> _Json:
         if not TRIAL_SECONDS_MIN <= params["timeoutSeconds"] <= TRIAL_SECONDS_MAX:
             raise click.UsageError(f"--timeout must be between {TRIAL_SECONDS_MIN}s and {TRIAL_SECONDS_MAX // 60}m")
     return {name: value for name, value in params.items() if value}
+
+
+def _reboot_if_required() -> None:
+    from orchestr8.cli.host.pending_reboot import reboot_if_required
+    from orchestr8.upgrade.paths import UpgradePaths
+
+    require_root("upgrade")
+    click.echo(f"rebooting: {reboot_if_required(Path('/'), UpgradePaths())}")
 
 
 def _run_local_step(*, carry_out: bool) -> None:

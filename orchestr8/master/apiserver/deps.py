@@ -24,6 +24,7 @@ from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
+from orchestr8.master.state.master_host import AskMasterHost, MasterHost, MasterHostRequest
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.membership.members import MemberChange as MembersChange
@@ -87,6 +88,10 @@ async def _no_status() -> RecentStatus:
     return RecentStatus(dt.datetime.min.replace(tzinfo=dt.UTC), {}, {})
 
 
+async def _no_master_host(master: str, request: MasterHostRequest) -> MasterHost | None:
+    return None
+
+
 class TokenVerifier(Protocol):
     """Authenticator for bearer tokens."""
 
@@ -105,6 +110,7 @@ class FeatureDeps:
     - ``masters`` lists and changes the masters.
     - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
     - ``audit`` is None if audit logging is disabled.
+    - ``ask_master_host`` inspects or reboots the host of a master.
     """
 
     store: ApiStore
@@ -114,6 +120,7 @@ class FeatureDeps:
     masters: ClusterMasters
     recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)
     audit: AuditRecorder | None = None
+    ask_master_host: AskMasterHost = field(default=_no_master_host)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

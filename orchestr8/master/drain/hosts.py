@@ -43,16 +43,16 @@ def master_on(node: Node, masters: Sequence[Master]) -> Master | None:
 
 
 def masters_without_worker(nodes: Sequence[Node], masters: Sequence[Master]) -> list[str]:
-    """Return the masters whose hosts the cluster cannot reboot, because only a worker has the privileges for that."""
+    """Return the masters whose hosts have no node to drain."""
     covered = [master_on(node, masters) for node in nodes]
     return [each["name"] for each in masters if each not in covered]
 
 
 def manual_reboot_advice(names: Sequence[str]) -> str:
     return (
-        f"masters without a worker are not rebooted by a drain or the maintenance window: {', '.join(names)}. When "
-        "`orchestr8 status` shows that they need it, run `systemctl reboot` on them, one at a time and while no other "
-        "host reboots. To cover them instead: orchestr8 cluster add --workers HOST"
+        f"masters without a worker are not rebooted by a drain: {', '.join(names)}. When `orchestr8 status` shows that "
+        "they need it, wait for the maintenance window, or run `systemctl reboot` on them, one at a time and while no "
+        "other host reboots"
     )
 
 
@@ -85,11 +85,38 @@ def reboot_obstacle(view: View, node: Node, masters: Sequence[Master]) -> str:
     name, master = node.metadata.name, master_on(node, masters)
     if not node.is_ready:
         return f"cannot reboot node {name} because it is not Ready: orchestr8 status"
+    return _cluster_obstacle(view, "node", name, master, masters)
+
+
+def master_reboot_obstacle(view: View, name: str, masters: Sequence[Master]) -> str:
+    """Return why the host of a master without a worker must not reboot now, or ""."""
+    master = next((each for each in masters if each["name"] == name), None)
+    return lack_of_voters(name, voter_names(masters)) or _cluster_obstacle(view, "master", name, master, masters)
+
+
+def lack_of_voters(name: str, voters: Collection[str]) -> str:
+    """Return why the cluster can never do without this master, or "". No master could report a failed boot either."""
+    return "fewer than three masters would lose their quorum" if name in voters and len(voters) < 3 else ""
+
+
+def voter_names(masters: Sequence[Master]) -> list[str]:
+    return [each["name"] for each in _voters(masters)]
+
+
+def master_delay(name: str, masters: Sequence[Master]) -> str:
+    """Return why a master is not healthy yet, or ""."""
+    master = next((each for each in masters if each["name"] == name), None)
+    if master is None or _is_current(master):
+        return ""
+    return f"master {name} is {'catching up' if master['connected'] else 'not connected'}"
+
+
+def _cluster_obstacle(view: View, role: str, name: str, master: Master | None, masters: Sequence[Master]) -> str:
     if master is not None and (absent := missing_for_quorum(master, masters)):
         return f"rebooting {name} would lose the quorum: first bring back {', '.join(absent)}"
     upgrade, _ = record.read(view)
     if upgrade is not None and upgrade.is_busy:
-        return f"cannot reboot node {name} during the upgrade to {upgrade.version}: orchestr8 status"
+        return f"cannot reboot {role} {name} during the upgrade to {upgrade.version}: orchestr8 status"
     return ""
 
 
@@ -154,8 +181,8 @@ def recovery_obstacle(view: View, node: Node, masters: Sequence[Master], workloa
         return f"{name} has rebooted but is not Ready"
     if has_condition(node, "NetworkUnavailable"):
         return f"{name} has rebooted but its network is unavailable"
-    if master is not None and not _is_current(master):
-        return f"master {master['name']} is {'catching up' if master['connected'] else 'not connected'}"
+    if master is not None and (delay := master_delay(master["name"], masters)):
+        return delay
     for each in workloads:
         counts = _count_pods(view, each.uid)
         if counts[True] < (expected := min(each.ready, counts.total())):  # it may have been scaled down meanwhile

@@ -19,29 +19,45 @@ from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.drain import hosts
 from orchestr8.master.drain.records import drain_spec
-from orchestr8.master.drain.window import due_drain, maintenance_settings
+from orchestr8.master.drain.window import due_drain, maintenance_settings, tried_hosts
 from orchestr8.master.operations.route import new_operation
 from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.view import View
+from orchestr8.util.retries import Backoff
 
+_MASTERS_POLL = Backoff(30, 30)
 _REQUESTER = Identity("system:maintenance-window", (ADMINS, "system:authenticated"))
 
 
 def _jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
-    if due_drain(deps.store.view(), deps.clock.now()) is not None:
+    view, now = deps.store.view(), deps.clock.now()
+    if due_drain(view, now) is not None:
         yield LeaderJob("start", partial(_start_drain, deps), DRAIN_NAMESPACE)
+    elif tried_hosts(view, now) is not None:  # the state does not show which masters need a reboot
+        yield LeaderJob("masters", partial(_start_drain, deps), DRAIN_NAMESPACE, _MASTERS_POLL)
+
+
+async def _due_masters(deps: FeatureDeps) -> list[str]:
+    """Return the masters without a worker that need a reboot. Earlier releases report that only as a problem."""
+    if not hosts.masters_without_worker(deps.store.view().list(Node), (await deps.masters.describe())["masters"]):
+        return []
+    subjects = (
+        each.subject for each in (await deps.recent_status_fn()).problems.values() if each.reason == REBOOT_REQUIRED
+    )
+    return sorted(each.name for each in subjects if each.kind == "master")
 
 
 async def _start_drain(deps: FeatureDeps, job: StartedJob) -> None:
     def create(view: View) -> TransactionStep | None:
-        if (options := due_drain(view, deps.clock.now())) is None:
+        if (options := due_drain(view, deps.clock.now(), masters)) is None:
             return None
         operation = new_operation(deps, view, _REQUESTER, DRAIN_NAMESPACE, drain_spec(options))
         return TransactionStep((unchanged(operation.obj),), (put(operation.obj),))
 
+    masters = await _due_masters(deps)
     await deps.store.read_barrier()  # an earlier attempt may have had an unknown outcome
     await propose_steps(deps, create)
 
@@ -88,7 +104,8 @@ def _describe_node(node: Node) -> dict[str, Any]:
 
 
 def _warnings(view: View, nodes: list[Node], masters: list[hosts.Master], *, may_list_pods: bool) -> Iterator[str]:
-    if others := hosts.masters_without_worker(nodes, masters):
-        yield hosts.manual_reboot_advice(others)
+    for name in hosts.masters_without_worker(nodes, masters):
+        if reason := hosts.lack_of_voters(name, hosts.voter_names(masters)):
+            yield f"the window skips master {name}, because {reason}. `orchestr8 status` shows when to reboot it"
     for node in nodes if may_list_pods else ():
         yield from hosts.outage_warnings(view, node, masters)

@@ -17,6 +17,7 @@ from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.controllers.network.api_address import handover_obstacle
 from orchestr8.master.drain import hosts, window
 from orchestr8.master.drain.evictions import check_cordoned, remove_pods
+from orchestr8.master.drain.master_reboot import is_master_turn, reboot_master
 from orchestr8.master.drain.reboot import check_may_reboot, reboot_host, wait_until_safe
 from orchestr8.master.drain.session import DrainSession
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
@@ -46,7 +47,8 @@ async def _check_later_nodes(session: DrainSession) -> None:
         if selection.refusal and not options.pod_selector:
             raise OperationFailed(selection.refusal)
         session.run.print(WARNING, *hosts.outage_warnings(session.view, session.node(name), masters))
-    session.run.print(WARNING, *hosts.uncovered_warnings(session.view.list(Node), masters, options.nodes))
+    if options.window is None:
+        session.run.print(WARNING, *hosts.uncovered_warnings(session.view.list(Node), masters, options.nodes))
 
 
 async def _drain_nodes(session: DrainSession) -> None:
@@ -71,7 +73,9 @@ async def _reboot_nodes(session: DrainSession) -> None:
     """Drain and reboot one host at a time, and stop at the first failure."""
     for name in session.options.nodes[session.state.position :]:
         rebooted = session.state.rebooted
-        if session.state.stage != "Starting" or await _begin_reboot(session, name):
+        if await is_master_turn(session, name):
+            rebooted += (name,) if await reboot_master(session, name) else ()
+        elif session.state.stage != "Starting" or await _begin_reboot(session, name):
             if session.state.stage == "Evicting":
                 await _drain(session, name)
                 await session.save(stage="Drained")

@@ -20,8 +20,8 @@ from orchestr8.master.state.node_absence import RESTART_TIMEOUT
 from orchestr8.rpc.methods.workers import HOST_CONTROL, RebootAction
 from orchestr8.store.view import View
 
-_POLL_SECONDS = 0.5
-_SETTLE_SECONDS = 60.0  # for hosts that reconnect after the previous reboot or an election
+POLL_SECONDS = 0.5
+SETTLE_SECONDS = 60.0  # for hosts that reconnect after the previous reboot or an election
 _REQUEST_SECONDS = 30.0
 
 
@@ -32,11 +32,11 @@ def check_may_reboot(identity: Identity, view: View) -> None:
 
 async def wait_until_safe(session: DrainSession, name: str) -> None:
     """Return once the cluster can do without the host. Raises Conflict if that takes too long."""
-    deadline = trio.current_time() + _SETTLE_SECONDS
+    deadline = trio.current_time() + SETTLE_SECONDS
     while obstacle := await _find_obstacle(session, name):
         if trio.current_time() >= deadline:
             raise Conflict(obstacle)
-        await session.pause(obstacle, _POLL_SECONDS)
+        await session.pause(obstacle, POLL_SECONDS)
 
 
 async def reboot_host(session: DrainSession, name: str) -> None:
@@ -58,11 +58,11 @@ async def reboot_host(session: DrainSession, name: str) -> None:
         is_up, obstacle = session.node(name).is_ready, ""
         if is_up and not is_requested and not (obstacle := await _find_obstacle(session, name)):
             is_requested = await _request_reboot(session, name)
-        await _wait(session, obstacle or f"{name} has not {'rebooted yet' if is_up else 'come back yet'}")
+        await wait_or_time_out(session, obstacle or f"{name} has not {'rebooted yet' if is_up else 'come back yet'}")
     while obstacle := hosts.recovery_obstacle(
-        session.view, session.node(name), await _list_masters(session), session.state.workloads
+        session.view, session.node(name), await list_masters(session), session.state.workloads
     ):
-        await _wait(session, obstacle)
+        await wait_or_time_out(session, obstacle)
 
 
 async def _request_reboot(session: DrainSession, name: str) -> bool:
@@ -87,7 +87,7 @@ async def _request_reboot(session: DrainSession, name: str) -> bool:
 
 async def _hand_over_leadership(session: DrainSession, name: str) -> None:
     """If the host leads, this ends the leader's term, and its successor calls this function again."""
-    masters = await _list_masters(session)
+    masters = await list_masters(session)
     master = hosts.master_on(session.node(name), masters)
     if master is not None and master["role"] == "leader":
         later = session.options.nodes[session.state.position :]
@@ -101,7 +101,7 @@ async def _hand_over_leadership(session: DrainSession, name: str) -> None:
 
 
 async def _find_obstacle(session: DrainSession, name: str) -> str:
-    masters, view, options = await _list_masters(session), session.view, session.options
+    masters, view, options = await list_masters(session), session.view, session.options
     if obstacle := hosts.reboot_obstacle(view, session.node(name), masters):
         return obstacle
     if not options.ignore_replication and session.state.stage != "Starting":
@@ -110,12 +110,12 @@ async def _find_obstacle(session: DrainSession, name: str) -> str:
     return hosts.unexplained_absence(view) if options.window is not None else ""
 
 
-async def _list_masters(session: DrainSession) -> list[hosts.Master]:
+async def list_masters(session: DrainSession) -> list[hosts.Master]:
     masters: list[hosts.Master] = (await session.deps.masters.describe())["masters"]
     return masters
 
 
-async def _wait(session: DrainSession, reason: str) -> None:
+async def wait_or_time_out(session: DrainSession, reason: str) -> None:
     if session.is_overdue:
         raise OperationFailed(f"timed out: {reason}", "orchestr8 status", TIMED_OUT)
-    await session.pause(reason, _POLL_SECONDS)
+    await session.pause(reason, POLL_SECONDS)

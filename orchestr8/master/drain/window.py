@@ -6,6 +6,7 @@ The stored drains are the only record of a window: a host is tried once in each 
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Sequence
 
 from orchestr8.api.cluster.drain import DrainParameters
 from orchestr8.api.cluster.maintenance_settings import MaintenanceSettings, next_opening
@@ -13,8 +14,10 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.api.well_known import REBOOT_REQUIRED
+from orchestr8.master.drain import hosts
 from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.state.master_host import MasterHost
 from orchestr8.store.view import View
 
 _TIMEOUT_SECONDS = 900.0  # for each host's drain, and again for its reboot
@@ -37,8 +40,19 @@ def skip_reason(node: Node) -> str:
     return "it is cordoned" if node.spec.unschedulable else ""
 
 
-def due_drain(view: View, now: dt.datetime) -> DrainParameters | None:
-    """Return the drain that the leader should start now, if any."""
+def master_skip_reason(
+    view: View, now: dt.datetime, name: str, host: MasterHost | None, masters: Sequence[hosts.Master]
+) -> str:
+    """Return why the window leaves a master without a worker alone, or "". ``host`` is None if it is not responding."""
+    if open_since(view, now) is None:
+        return "the maintenance window has closed"
+    if host is not None and (host.obstacle or not host.reason):
+        return host.obstacle or "it needs no reboot"
+    return hosts.lack_of_voters(name, hosts.voter_names(masters))
+
+
+def tried_hosts(view: View, now: dt.datetime) -> set[str] | None:
+    """Return the hosts that have had their turn in this opening, or None if the window must not start a drain now."""
     if (since := open_since(view, now)) is None:
         return None
     tried: set[str] = set()
@@ -49,7 +63,14 @@ def due_drain(view: View, now: dt.datetime) -> DrainParameters | None:
             if operation.status.phase != SUCCEEDED:
                 return None
             tried.update(options.nodes if options.window >= since else ())
-    names = tuple(node.metadata.name for node in view.list(Node) if not skip_reason(node))
+    return tried
+
+
+def due_drain(view: View, now: dt.datetime, masters: Sequence[str] = ()) -> DrainParameters | None:
+    """Return the drain that the leader should start now, if any. ``masters`` have no worker and need a reboot."""
+    if (tried := tried_hosts(view, now)) is None:
+        return None
+    names = (*(node.metadata.name for node in view.list(Node) if not skip_reason(node)), *masters)
     if not (names := tuple(name for name in names if name not in tried)):
         return None
     settings = maintenance_settings(view)
@@ -59,5 +80,5 @@ def due_drain(view: View, now: dt.datetime) -> DrainParameters | None:
         force=settings.force,
         delete_empty_dir_data=settings.delete_empty_dir_data,
         timeout_seconds=_TIMEOUT_SECONDS,
-        window=since,
+        window=open_since(view, now),
     )

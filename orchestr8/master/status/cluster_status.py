@@ -38,7 +38,7 @@ from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.problems.nodes import stalled_nodes
 from orchestr8.master.status.problems.sources import CheckProgram, missing_programs
 from orchestr8.master.status.proxy_checks import ProxyChecks
-from orchestr8.master.status.reboot_check import RebootCheck, RebootReason
+from orchestr8.master.status.reboot_check import RebootCheck
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.trash_checks import TrashChecks
 from orchestr8.master.trust.keeper import TrustKeeper
@@ -167,7 +167,7 @@ class ClusterStatus:
         keeper: TrustKeeper,
         ping: Ping | None,
         failover: FailoverChecks,
-        reboot_reason: RebootReason | None,
+        reboot: RebootCheck,
         check_program: CheckProgram,
     ) -> None:
         self._store = store
@@ -183,7 +183,7 @@ class ClusterStatus:
         self._proxies = ProxyChecks(nodes.workers)
         self._error_rates = ErrorRateChecks(nodes.workers)
         self._failover = failover
-        self._reboot = RebootCheck(store, reboot_reason)
+        self._reboot = reboot
         self._check_program = check_program
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.

@@ -19,6 +19,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.drain.session import DrainSession
+from orchestr8.master.status.reboot_check import RebootCheck, Rebooter
 from orchestr8.rpc.methods.workers import HOST_CONTROL
 from orchestr8.rpc.service import RpcService
 from tests.support.apiserver.local_api import ADMIN
@@ -251,9 +252,110 @@ async def test_status_shows_the_reboot_of_a_master_without_a_worker(operating, a
         problem = found["master m2"]
         assert "kernel 7 is installed. It has no worker" in problem["cause"]
         assert problem["remedy"].startswith("systemctl reboot") and problem["hosts"] == ["m2"]
-        assert "they have no worker: m1, m2" in await operator.run("cluster maintenance show")
-        warnings = (await operator.attempt("cluster maintenance set 'Sun 03:00-05:00'")).stderr
-        assert "not rebooted by a drain or the maintenance window: m1, m2" in warnings
+        assert "skips it, because it does not run as" in problem["cause"]
+        assert "Masters without a worker: m1, m2" in await operator.run("cluster maintenance show")
+        assert "not rebooted by a drain: m1" in " ".join((await operator.attempt("drain m1 --reboot")).stderr.split())
         for master in operator.world.masters.values():
             master.reboot_reason = ""
         await operator.until_healthy()
+
+
+class MasterHosts(Hosts):
+    """Hosts with only a master, each of which needs a reboot."""
+
+    def prepare(self, world):
+        self.world = world
+        for master in world.masters.values():
+            master.reboot_reason = "kernel 7 is installed"
+            master.rebooter = Rebooter("first boot", self._control(master))
+
+    def _control(self, master):
+        async def request():
+            if master.name not in self.down:
+                assert not self.down and not master.deps.store.leads
+                assert all(each.running for each in self.world.masters.values())
+                self.down.add(master.name)
+                self.reboots.append(master.name)
+                self.world.nursery.start_soon(self._reboot, master)
+
+        return request
+
+    async def _reboot(self, master):
+        await trio.sleep(2)
+        await master.kill()
+        master.rebooter = master.rebooter._replace(boot_id=f"boot {len(self.reboots)}")
+        master.reboot_reason = master.reboot_reason if self.keeps_old_kernel else ""
+        await trio.sleep(self.boot_seconds)
+        if self.boots:
+            await master.start()
+            self.down.remove(master.name)
+
+
+@pytest.mark.parametrize("changes_leader", [False, True])
+async def test_the_window_reboots_masters_without_a_worker(operating, autojump_clock, monkeypatch, changes_leader):
+    hosts, save, seen = MasterHosts(), DrainSession.save, set()
+
+    async def save_and_step_down(session, **changes):
+        step = session.state.position, session.state.stage, changes["stage"]
+        await save(session, **changes)
+        if changes_leader and step not in seen:
+            seen.add(step)
+            await session.deps.masters.hand_over("")
+            await trio.sleep_forever()
+
+    monkeypatch.setattr(DrainSession, "save", save_and_step_down)
+    async with operating(masters=3, prepare=hosts.prepare) as operator:
+        assert "The maintenance window reboots it" in (await operator.problem("RebootRequired"))["cause"]
+        assert not hosts.reboots
+        await operator.run(hosts.window(0, 60))
+        await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
+        printed = (await operator.run("drain --follow")).splitlines()
+        assert [each for each in printed if "rebooted" in each] == [f"master/{name} rebooted" for name in NAMES]
+        await operator.until_healthy()
+        assert (hosts.reboots, hosts.phases()) == (NAMES, [SUCCEEDED])
+
+
+@pytest.mark.parametrize(
+    ("fault", "words", "reboots"),
+    [
+        ("kernel", "m1 has rebooted, but still needs a reboot", ["m1"]),
+        ("boot", "m1 has not come back yet", ["m1"]),
+        ("quorum", "would lose the quorum: first bring back m3", []),
+        ("node", "node w1 is not Ready", []),
+    ],
+)
+async def test_the_window_stops_at_the_first_failure_of_a_master(
+    operating, autojump_clock, monkeypatch, fault, words, reboots
+):
+    monkeypatch.setattr("orchestr8.master.drain.window._TIMEOUT_SECONDS", 40.0)
+    hosts = MasterHosts()
+    hosts.boots, hosts.keeps_old_kernel = fault != "boot", fault == "kernel"
+    async with operating(masters=3, prepare=hosts.prepare) as operator:
+        if fault == "quorum":
+            await hosts.world.masters["m3"].kill()
+        if fault == "node":
+            await hosts.world.workers["w1"].lose_power()
+        await trio.sleep(10)
+        await operator.run(hosts.window(0, 60))
+        assert words in (await operator.problem("RebootFailed"))["cause"]
+        await trio.sleep(40)
+        assert (hosts.phases(), hosts.reboots) == ([FAILED], reboots)
+
+
+@pytest.mark.parametrize(
+    ("count", "words", "reboots"),
+    [(1, "m1, because fewer than three masters", []), (3, "m3, because it runs an earlier release", ["m1", "m2"])],
+)
+async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock, monkeypatch, count, words, reboots):
+    def service_of_version(check):
+        return RpcService() if check._store.node_id == "m3" else service(check)
+
+    hosts, service = MasterHosts(), RebootCheck.service
+    monkeypatch.setattr(RebootCheck, "service", service_of_version)
+    async with operating(masters=count, prepare=hosts.prepare) as operator:
+        warnings = (await operator.attempt(hosts.window(0, 60))).stderr
+        assert ("the window skips master m1" in warnings) == (count == 1)
+        await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
+        assert f"skipping master {words}" in (await operator.attempt("drain --follow")).stderr
+        await trio.sleep(40)
+        assert (hosts.phases(), hosts.reboots) == ([SUCCEEDED], reboots)

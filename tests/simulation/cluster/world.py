@@ -30,6 +30,7 @@ from orchestr8.master.context import MasterContext
 from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.status.reboot_check import Rebooter
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.revocations import Revocations
@@ -112,6 +113,7 @@ class SimMaster:
         self.keys = SimKeyFolder()
         self.has_power = True  # only affects pings
         self.reboot_reason = ""
+        self.rebooter: Rebooter | None = None
         self.missing_programs: set[str] = set()
         self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
@@ -162,6 +164,7 @@ class SimMaster:
             read_commit=world.read_commit,
             reboot_reason=self._read_reboot_reason,
             check_program=lambda name: f"apt install {name}" if name in self.missing_programs else "",
+            rebooter=self.rebooter,
             probe_worker=functools.partial(world.accepts_connection, self.name),
         )
 

@@ -65,12 +65,12 @@ def _required_reboot(node: Node, window: str, *, is_started: bool) -> Iterator[P
     )
 
 
-def master_reboot(name: str, reason: str) -> Problem:
-    """Return the problem of a master that has no worker and needs a reboot."""
+def master_reboot(name: str, reason: str, obstacle: str) -> Problem:
+    """Return the problem of a master that has no worker and needs a reboot. ``obstacle`` is why a window skips it."""
+    outlook = f"skips it, because {obstacle}" if obstacle else "reboots it, if one is set"
     return Problem(
         reason="RebootRequired",
-        cause=f"master {name} needs a reboot: {reason}. It has no worker, so neither `drain --reboot` nor the "
-        "maintenance window reboots it",
+        cause=f"master {name} needs a reboot: {reason}. It has no worker. The maintenance window {outlook}",
         hurts=f"master {name}",
         remedy="systemctl reboot  # one host at a time, while `orchestr8 master list` shows all masters connected",
         hosts=(name,),
