@@ -47,6 +47,7 @@ from orchestr8.master.first_use import load_used_features
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
+from orchestr8.master.nodes.host_probes import is_worker_listening
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
@@ -59,6 +60,7 @@ from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.sources import record as source_record
 from orchestr8.master.sources.git import read_commit
+from orchestr8.master.sources.programs import check_program
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.master.state.protocols import MasterStreams
@@ -68,7 +70,7 @@ from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, C
 from orchestr8.master.status.doctor import ClusterDoctor
 from orchestr8.master.status.issuer_checks import IssuerChecks
 from orchestr8.master.status.membership import MasterMembership
-from orchestr8.master.status.reboot_check import read_reboot_reason
+from orchestr8.master.status.reboot_check import RebootCheck, own_rebooter, read_reboot_reason
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.metrics import volume_series
@@ -163,6 +165,9 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 deliver=deliver,
                 history=EncryptedDisk(history, keys),
                 reboot_reason=read_reboot_reason,
+                rebooter=own_rebooter(),
+                probe_worker=is_worker_listening,
+                check_program=check_program,
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
@@ -353,6 +358,8 @@ def _api_deps(
     port, probe = settings.master.api_port, context.knock
     api_ports = ApiPortChecks(store.node_id, port, probe) if probe is not None else None
     manager = backups.keeper if backups is not None else None
+    reboots = RebootCheck(store, nodes.workers, context.reboot_reason, context.rebooter)
+    rpc_service.include(reboots.service())
     cluster_status = ClusterStatus(
         store,
         masters,
@@ -365,7 +372,8 @@ def _api_deps(
         keeper,
         context.ping,
         failover,
-        context.reboot_reason,
+        reboots,
+        context.check_program,
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(
@@ -396,6 +404,7 @@ def _api_deps(
             report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
         ),
         audit=context.audit,
+        ask_master_host=reboots.ask,
         before_update=snapshot_before_update,
         executor=FairExecutor(context.clock.processor_seconds),
     )

@@ -4,13 +4,13 @@ Some faults are only visible by comparing masters. Clock skew affects neither le
 the wall clock, but certificates, tokens and schedules depend on it. A firewall that allows only the masters' RPC port
 makes every API client of that master time out, and nothing else detects it: nodes report on their own firewalls, but a
 master-only host lacks the privileges to read its rules. Masters also query each other for local problems (backups,
-disk and reboots), so that they all show the same list.
+disk, git and reboots), so that they all show the same list.
 """
 
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 import msgspec
@@ -21,9 +21,11 @@ from orchestr8.backup.manager import BackupManager, backup_problems, backup_summ
 from orchestr8.doctor.model import DROPPED
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
+from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks
+from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.state.encryption import StateEncryption
@@ -33,8 +35,10 @@ from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
+from orchestr8.master.status.problems.nodes import stalled_nodes
+from orchestr8.master.status.problems.sources import CheckProgram, missing_programs
 from orchestr8.master.status.proxy_checks import ProxyChecks
-from orchestr8.master.status.reboot_check import RebootCheck, RebootReason
+from orchestr8.master.status.reboot_check import RebootCheck
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.trash_checks import TrashChecks
 from orchestr8.master.trust.keeper import TrustKeeper
@@ -163,7 +167,8 @@ class ClusterStatus:
         keeper: TrustKeeper,
         ping: Ping | None,
         failover: FailoverChecks,
-        reboot_reason: RebootReason | None,
+        reboot: RebootCheck,
+        check_program: CheckProgram,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -178,7 +183,8 @@ class ClusterStatus:
         self._proxies = ProxyChecks(nodes.workers)
         self._error_rates = ErrorRateChecks(nodes.workers)
         self._failover = failover
-        self._reboot = RebootCheck(store, reboot_reason)
+        self._reboot = reboot
+        self._check_program = check_program
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
@@ -230,7 +236,7 @@ class ClusterStatus:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
         measured.problems += await self._proxies.problems(store.view(), self._clock.now())
         measured.problems += await self._error_rates.problems(store.view(), self._clock.now())
-        measured.problems += await self._reboot.problems()
+        measured.problems += await self._host_problems()
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         masters = status.master_list(store.status(), store.members(), measured.progress)["masters"]
         await self._failover.refresh(store.view(), masters)
@@ -254,16 +260,27 @@ class ClusterStatus:
 
     async def _handle_problems(self, _peer: RpcPeer, _params: None) -> OwnProblems:
         problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
-        return OwnProblems(self._store.node_id, (*problems, *await self._reboot.problems()))
+        return OwnProblems(self._store.node_id, (*problems, *await self._host_problems()))
+
+    async def _host_problems(self) -> list[Problem]:
+        missing = missing_programs(self._store.view(), self._store.node_id, self._check_program)
+        return [*missing, *await self._reboot.problems()]
 
     def _backup_problems(self, now: dt.datetime) -> list[Problem]:
         return backup_problems(self._backups.status, now) if self._backups is not None else []
+
+    def _stalled_nodes(self, now: dt.datetime) -> Iterable[Problem]:
+        heartbeats, moment = self._nodes.heartbeats, Moment(now, trio.current_time())
+        if not heartbeats.reaches_majority(moment.monotonic_seconds):
+            return ()  # the nodes may be sending their heartbeats to the other masters
+        return stalled_nodes(self._store.view(), StallAwareHeartbeats(heartbeats, trio.current_time), moment)
 
     def _compute(self, measured: _Measured) -> RecentStatus:
         now, view, raft = self._clock.now(), self._store.view(), self._masters.status()
         known = [
             *self._clock_problems,
             *measured.problems,
+            *self._stalled_nodes(now),
             *self._failover.problems(view),
             *self._trash.problems(view),
             *self._backup_problems(now),

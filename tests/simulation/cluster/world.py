@@ -20,6 +20,7 @@ from typing import Any
 import trio
 import trio.testing
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
@@ -29,6 +30,7 @@ from orchestr8.master.context import MasterContext
 from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.status.reboot_check import Rebooter
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.revocations import Revocations
@@ -111,6 +113,8 @@ class SimMaster:
         self.keys = SimKeyFolder()
         self.has_power = True  # only affects pings
         self.reboot_reason = ""
+        self.rebooter: Rebooter | None = None
+        self.missing_programs: set[str] = set()
         self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
         self.api_closed = trio.Event()  # set when the API that ``deps`` belongs to stops
@@ -159,6 +163,9 @@ class SimMaster:
             deliver=world.deliver,
             read_commit=world.read_commit,
             reboot_reason=self._read_reboot_reason,
+            check_program=lambda name: f"apt install {name}" if name in self.missing_programs else "",
+            rebooter=self.rebooter,
+            probe_worker=functools.partial(world.accepts_connection, self.name),
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -330,6 +337,12 @@ class World:
     async def answers(self, asker: str, ip: str) -> bool:
         await trio.sleep(self.network.delay())
         return self.reaches(asker, ip)
+
+    async def accepts_connection(self, asker: str, node: Node) -> bool:
+        """Model the kubelet port, which a running worker opens once it has reached a master."""
+        worker, info = self.workers[node.metadata.name], node.status.node_info
+        has_registered = info is not None and info.boot_id == worker.host.boot_id
+        return await self.answers(asker, worker.ip) and worker.running and has_registered
 
     def api(self) -> list[ApiDeps]:
         """Return the API dependencies of the running masters, in no particular order."""

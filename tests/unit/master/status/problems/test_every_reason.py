@@ -51,12 +51,13 @@ NO_COMMAND = {
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
         LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
-        VolumeRebuilding ImageRestoring""",
+        VolumeRebuilding ImageRestoring NodeStalled""",
 }
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {
     "it would change the clock or kernel of the machine that runs the tests": "ClockSkew LowLimit",
-    "it installs packages": "UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SitesUnsupported",
+    "it installs packages": """
+        UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SitesUnsupported SourceProgramMissing""",
 }
 
 
