@@ -25,9 +25,10 @@ _EQUIVALENTS = {
     "basic-auth-realm": "auth-realm",
 }
 _RESTRICTING_NAME = re.compile(
-    r"\b(?:(?:basic|o)?auth(?:n|z|2|enticat\w+|oriz\w+)?|jwt|oidc|waf|wafv2|acl|mtls|cidrs?|middlewares?|plugins?"
+    r"\b(?:(?:basic|o)?auth(?:n|z|2|enticat\w+|oriz\w+)?|jwt|oidc|waf|wafv2|owasp|acl|mtls|cidrs?|middlewares?|plugins?"
     r"|(?:white|black|allow|deny|block)-?lists?|source-?ranges?|security-groups|client-(?:ca|cert\w*)|tls-options"
     r"|allowed-(?:users|groups|domains|idp)|(?:allow|block)-methods|skipper)\b|^polic(?:y|ies)$"
+    r"|^enable-modsecurity$|^app-protect-\w*-?enable$"
 )
 # These names contain a word from above, but restrict nothing on their own.
 _HARMLESS_NAME = re.compile(
@@ -44,12 +45,12 @@ _STRING_OR_COMMENT = re.compile(r"""(?<![^\s(;{}])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\
 _HARMLESS_DIRECTIVE = re.compile(
     r"(?:more_(?:set|clear)|proxy|grpc|fastcgi|gzip|brotli|client|keepalive|sub_filter|large_client|http2|send)\w*"
     r"|add_header|expires|etag|charset|default_type|server_tokens|chunked_transfer_encoding|underscores_in_headers"
-    r"|(?:access|error)_log|\w+_in_redirect|absolute_redirect|tcp_no\w+|if|location|set|return|rewrite"
+    r"|(?:access|error)_log|\w+_in_redirect|absolute_redirect|tcp_no\w+|if|set|return|rewrite"
     r"|timeout|option|compression|balance|retries|http-response"
 )
 _DIVERTING = frozenset({"return", "rewrite", "proxy_pass", "grpc_pass", "fastcgi_pass"})
 _SELECTIVE = re.compile(
-    r"\blocation\b|\breturn\s+[45]"
+    r"\breturn\s+[45]|\brewrite\s++(?!\^?/?(?:\(?\.\*\)?\$?)?\s+\S+\s+(?:permanent|redirect|break)\b)"
     r"|\bif\s*+\(\s*+(?!\$(?:host|http_host|scheme|http_x_forwarded_proto|http_origin|request_method|cors\w*)\b)"
 )
 

@@ -13,7 +13,7 @@ import re
 import msgspec
 
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
-from orchestr8.manifests.application import REUSE_CONNECTIONS
+from orchestr8.manifests.application import HTTP_ONLY, LITERAL_PATHS, REUSE_CONNECTIONS, STRIP_PREFIX
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader
 from orchestr8.master.ingress.classic.auth_annotations import read_forward_auth
 from orchestr8.master.ingress.classic.canaries import read_canary
@@ -28,6 +28,8 @@ from orchestr8.master.ingress.routes.model import (
     Canary,
     ClientCertificates,
     Cors,
+    HeaderChanges,
+    PathChange,
     Redirect,
     Rule,
     SessionCookie,
@@ -58,12 +60,15 @@ class Annotated(msgspec.Struct, frozen=True, kw_only=True):
 
     ``rule`` holds the filters for all its paths. ``closed`` explains why no path may be served. With ``closes_host``
     that includes the other Ingresses on its hosts. ``ignored`` holds messages about annotations that have no effect.
+    ``for_traefik`` means that the Ingress was written for Traefik, where a Prefix can end inside a segment.
     """
 
     rule: Rule = Rule()
     canary: Canary | None = None
     regex: bool = False
     string_prefixes: bool = False
+    literal_paths: bool = False
+    for_traefik: bool = False
     app_root: str = ""
     rewrite_target: str = ""
     redirect_with_tls: bool = False
@@ -101,17 +106,27 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
     reader = AnnotationReader(view, ingress)
     class_name = ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS, "")
     is_nginx, string_prefixes = class_name == _NGINX_CLASS, _NGINX_CLASS in class_name
-    reuses = ingress.metadata.annotations.get(REUSE_CONNECTIONS) != "false"
+    own = ingress.metadata.annotations
+    plain = Annotated(
+        rule=Rule(
+            reuses_connections=own.get(REUSE_CONNECTIONS) != "false",
+            http_only=own.get(HTTP_ONLY) == "true",
+            rewrite_path=PathChange(kind="Strip", value=own[STRIP_PREFIX]) if own.get(STRIP_PREFIX) else None,
+        ),
+        redirect_with_tls=is_nginx,
+        string_prefixes=string_prefixes,
+        literal_paths=own.get(LITERAL_PATHS) == "true",
+    )
     if not reader.unread:
-        return Annotated(
-            rule=Rule(reuses_connections=reuses), redirect_with_tls=is_nginx, string_prefixes=string_prefixes
-        )
+        return plain
+    prefix = reader.text("x-forwarded-prefix")
     idle_timeouts = [reader.number(f"proxy-{direction}-timeout", "s") for direction in ("read", "send")]
-    rule = Rule(
+    rule = msgspec.structs.replace(
+        plain.rule,
+        request_headers=HeaderChanges(set=(("x-forwarded-prefix", prefix),) if prefix else ()),
         access=_access(reader, read_timeout=idle_timeouts[0]),
         cors=_cors(reader),
         session=_session(reader),
-        reuses_connections=reuses,
         hash_by=_hash_by(reader),
         redirect=_redirect(reader),
         rewrite_host=_upstream_host(reader),
@@ -130,12 +145,14 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
     target = reader.text("rewrite-target")
     if re.search(r"\?|://|\$(?![1-9])", target):
         reader.close("rewrite-target", "it must be a path, with no variables other than $1 to $9")
-    parsed = Annotated(
+    paths = (path.path or "/" for each in ingress.spec.rules if each.http for path in each.http.paths)
+    parsed = msgspec.structs.replace(
+        plain,
         rule=rule,
         canary=read_canary(reader, ingress),
-        string_prefixes=string_prefixes,
+        for_traefik="traefik" in class_name or any(key.startswith("traefik.") for key in own),
         app_root=_app_root(reader),
-        regex=reader.flag("use-regex") or bool(target),
+        regex=reader.flag("use-regex") or any(target not in ("", path) for path in paths),
         rewrite_target=target,
         redirect_with_tls=reader.flag("ssl-redirect", default=is_nginx),
         redirect_always=reader.flag("force-ssl-redirect"),
@@ -194,8 +211,11 @@ def _upstream_host(reader: AnnotationReader) -> str:
 def _access(reader: AnnotationReader, read_timeout: int | None) -> AccessRules:
     networks = []
     for name in _NETWORKS:
+        is_present, entries = name in reader.unread, reader.text(name).replace(",", " ").split()
+        if is_present and not entries:
+            reader.close(name, "it must list at least one address")
         try:
-            networks.append(tuple(map(quoting.network, reader.text(name).replace(",", " ").split())))
+            networks.append(tuple(map(quoting.network, entries)))
         except quoting.InvalidProxyValue as error:
             reader.close(name, str(error))
             networks.append(())
@@ -224,7 +244,8 @@ def _basic_auth(reader: AnnotationReader) -> BasicAuth | None:
     layout = reader.choice("auth-secret-type", "auth-file", "auth-map")
     is_map = layout == "auth-map" if layout else "auth" not in data
     lines = [f"{name}:{hashed}" for name, hashed in data.items()] if is_map else data.get("auth", "").splitlines()
-    users, reason = [], "the Secret's auth key must contain lines in the format of htpasswd"
+    users: dict[str, str] = {}
+    reason = "the Secret's auth key must contain lines in the format of htpasswd"
     for name, _, hashed in (line.strip().partition(":") for line in lines if line.strip()[:1] not in ("", "#")):
         try:
             quoting.word(name)
@@ -233,18 +254,22 @@ def _basic_auth(reader: AnnotationReader) -> BasicAuth | None:
             reason = str(error)
             reader.ignore("auth-secret", f"one of its users cannot log in: {reason}")
         else:
-            users.append((name, hashed))
+            users.setdefault(name, hashed)  # as in nginx, the first password counts
     if not 0 < len(users) <= _USERS_MAX:
         reader.close("auth-secret", f"at most {_USERS_MAX} users are supported" if users else reason)
-    return BasicAuth(realm=reader.text("auth-realm"), users=tuple(users[:_USERS_MAX]))
+    return BasicAuth(realm=reader.text("auth-realm"), users=tuple(users.items())[:_USERS_MAX])
 
 
 def _client_certificates(reader: AnnotationReader) -> ClientCertificates | None:
     if "auth-tls-secret" not in reader.unread:
         return None
-    pem = reader.secret("auth-tls-secret").get("ca.crt", b"").decode(errors="replace")
+    data = reader.secret("auth-tls-secret")
+    pem = data.get("ca.crt", b"").decode(errors="replace")
     if reader.choice("auth-tls-verify-client", "on", "off") == "off":
         return None
+    if data.get("ca.crl"):
+        reader.close("auth-tls-secret", "the Secret has a ca.crl, and the proxy would accept revoked certificates")
+        reader.closes_host = True
     if problem := authorities_problem(pem):
         reader.close("auth-tls-secret", f"the Secret's ca.crt {problem}")
     return ClientCertificates(authorities=pem)

@@ -190,6 +190,9 @@ def _listeners(
         rules = tuple(replace(rule, https_port=https) for rule in rules)
         default = replace(default or _NOT_FOUND, https_port=https)
     plain = secure = VirtualHost(host=host, rules=rules, default=default, since=site.since)
+    if any(rule.http_only for rule in rules):
+        hidden = (replace(_NOT_FOUND, matches=rule.matches) if rule.http_only else rule for rule in rules)
+        secure = replace(secure, rules=tuple(hidden))
     # A client certificate needs TLS up to this proxy, even if a trusted proxy in front of it reports HTTPS.
     if site.client_certificates is not None:
         plain = replace(secure, rules=(), default=Rule(redirect=Redirect(status=308, scheme="https", port=https)))

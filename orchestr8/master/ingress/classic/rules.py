@@ -14,6 +14,8 @@ from orchestr8.master.ingress.routes.backends import service_backend
 from orchestr8.master.ingress.routes.model import BackendTls, Match, PathChange, Rule, RuleBackend
 from orchestr8.store.view import View
 
+_SPECIFIC = "ImplementationSpecific"
+
 
 def path_key(path: HTTPIngressPath) -> tuple[str, bool]:
     """Return the path and whether it is exact. Two paths of a host conflict if they have the same key."""
@@ -21,24 +23,52 @@ def path_key(path: HTTPIngressPath) -> tuple[str, bool]:
     return path.path or "" if exact else (path.path or "").rstrip("/"), exact
 
 
-def path_match(path: HTTPIngressPath, options: Annotated, *, among_regexes: bool) -> Match:
+def path_match(
+    path: HTTPIngressPath, options: Annotated, *, among_regexes: bool, among_restricted: bool, is_owner: bool
+) -> Match:
     """Return the match for a path.
 
-    ``among_regexes`` means that the host has regex paths, which would outrank any prefix.
+    ``among_regexes`` means that the host has regex paths, which would outrank any prefix, and ``among_restricted`` that
+    it has restricted ones. In any class, a restricted path takes at least the requests that it would take in nginx, and
+    an open path beside it takes no more. Otherwise a request that nginx rejected could reach the open path.
     """
-    text, is_open_ended = path.path or "/", False
-    if path.path_type == "Exact":
-        return Match(path=text, path_type="Exact")
-    # As in nginx, this is a case-insensitive prefix match, which one Ingress enables for the others on its host too.
-    if options.regex or (among_regexes and options.string_prefixes and path.path_type == "ImplementationSpecific"):
+    text, is_exact, is_specific = path.path or "/", path.path_type == "Exact", path.path_type == _SPECIFIC
+    is_widened = is_owner and bool(options.restrictions)
+    # For nginx, /a/ among regular expressions does not match /a, and /a* is otherwise no wildcard.
+    keeps_ending = text.endswith("/") if among_regexes else text.endswith("*") and options.string_prefixes
+    if options.literal_paths and not options.regex:
+        match = literal_match(path)
+    elif among_regexes and is_widened:
+        # nginx anchors only the first alternative.
+        return Match(path=f"(?i).*?(?:^{text}).*" if "|" in text else f"(?i)(?:{text}).*", path_type="Regex")
+    elif is_exact:
+        if among_regexes and among_restricted:  # a longer restricted path comes first
+            return Match(path=re.escape(text), path_type="Regex")
+        match = Match(path=text, path_type="Exact")
+    elif options.regex or (among_regexes and options.string_prefixes and is_specific):
+        # As in nginx, this is a case-insensitive prefix match, which one Ingress enables for the others on its host.
         return Match(path=f"(?i)(?:{text}).*", path_type="Regex")
-    if path.path_type == "ImplementationSpecific":
+    elif among_restricted and keeps_ending and not options.restrictions:
+        match = Match(path=text, path_type="StringPrefix")
+    else:
         # The load balancers of AWS and Google Cloud write a prefix as /app/* or /app*.
-        is_open_ended = (options.string_prefixes or text.endswith("*")) and not text.rstrip("*").endswith("/")
-        text = text.rstrip("*")
-    if among_regexes:
-        return Match(path=re.escape(text.rstrip("/")) + (".*" if is_open_ended else "(?:/.*)?"), path_type="Regex")
-    return Match(path=text.rstrip("/") or "/", path_type="StringPrefix" if is_open_ended else "Prefix")
+        is_string = options.string_prefixes or is_widened or text.endswith("*")
+        text = text.rstrip("*") if is_specific else text
+        is_open_ended = (is_string if is_specific else is_widened and options.for_traefik) and not text.endswith("/")
+        match = Match(path=text.rstrip("/") or "/", path_type="StringPrefix" if is_open_ended else "Prefix")
+    if not among_regexes or match.path_type == "Exact":
+        return match
+    if match.path_type == "StringPrefix":
+        return Match(path=f"{re.escape(match.path)}.*", path_type="Regex")
+    return Match(path=f"{re.escape(match.path.rstrip('/'))}(?:/.*)?", path_type="Regex")
+
+
+def literal_match(path: HTTPIngressPath) -> Match:
+    """Return the match for a path of an Ingress with literal paths, where /app/* does not match /app."""
+    text = path.path or "/"
+    if path.path_type == _SPECIFIC:
+        return Match(path=text.removesuffix("*"), path_type="StringPrefix")
+    return Match(path=text, path_type="Exact") if path.path_type == "Exact" else Match(path=text.rstrip("/") or "/")
 
 
 def covering_match(regex: str) -> Match:
@@ -53,7 +83,7 @@ def rule_of(view: View, namespace: str, target: IngressBackend, options: Annotat
         return Rule(matches=(match,), backends=(RuleBackend(problem=options.closed),), namespace=namespace)
     if options.rule.redirect is not None:
         return replace(options.rule, matches=(match,), namespace=namespace)
-    rewrite = None
+    rewrite = options.rule.rewrite_path
     if options.rewrite_target not in ("", path):
         has_groups = match.path_type == "Regex" and "$" in options.rewrite_target
         new = options.rewrite_target if has_groups else re.sub(r"\$[1-9]", "", options.rewrite_target)

@@ -36,6 +36,8 @@ from orchestr8.master.ingress.routes.model import (
 from orchestr8.store.view import View
 
 _EVERY_PATH = Match(path=".*", path_type="Regex")
+# nginx overwrites these headers, so an application behind it trusts them.
+_CERTIFICATE_HEADERS = ("ssl-client-cert", "ssl-client-issuer-dn", "ssl-client-subject-dn", "ssl-client-verify")
 
 
 class HostRules(msgspec.Struct, frozen=True, kw_only=True, cache_hash=True):
@@ -66,12 +68,13 @@ class MergedGroup(msgspec.Struct, frozen=True, kw_only=True):
 class _Site:
     """The rules of one host while they are being merged.
 
-    ``paths`` maps (path, exact) to its rule and to the annotations that produced it. ``app_root`` and
-    ``closed`` precede them.
+    ``paths`` maps (path, exact) to its rule and to the annotations that produced it, and ``written`` to the path as the
+    Ingress has it. ``app_root`` and ``closed`` precede them.
     """
 
     since: str = ""
     paths: dict[tuple[str, bool], tuple[Rule, Annotated]] = field(default_factory=dict)
+    written: dict[tuple[str, bool], HTTPIngressPath] = field(default_factory=dict)
     app_root: Rule | None = None
     closed: Rule | None = None
     default: Rule | None = None
@@ -122,6 +125,9 @@ class _Sites:
             if self._owned[host] == ingress.metadata.namespace
         ]
         self._with_regexes = {host for host, _, options in of_owners if options.regex}
+        self._with_restrictions = {host for host, _, options in of_owners if options.restrictions}
+        self._with_certificates = {host for host, _, options in of_owners if options.client_certificates}
+        self._bypassed = self._bypassed_restrictions(requested)
         self._owners_paths = {
             (host, rules.path_key(path))
             for ingress, _ in requested
@@ -130,6 +136,30 @@ class _Sites:
             for path in (rule.http.paths if rule.http is not None else ())
         }
         self._closed_by = {host: ingress for host, ingress, options in of_owners if options.closes_host}
+
+    def _bypassed_restrictions(self, requested: list[tuple[Ingress, Annotated]]) -> dict[tuple[str, str], str]:
+        """Return the hosts and guest namespaces where an open path would get requests for a restricted one.
+
+        A guest has no regular expressions or string prefixes, so its restricted paths can take fewer than in nginx.
+        """
+        paths: dict[tuple[str, str], list[tuple[HTTPIngressPath, Annotated]]] = defaultdict(list)
+        for ingress, options in requested:
+            for rule in ingress.spec.rules:
+                if (
+                    rule.http is not None
+                    and self._owned[host := (rule.host or "").lower()] != ingress.metadata.namespace
+                ):
+                    paths[host, ingress.metadata.namespace] += [(path, options) for path in rule.http.paths]
+        found = {}
+        for key, listed in paths.items():
+            prefixes = {rules.path_key(path) for path, options in listed if not options.restrictions}
+            for path, options in listed:
+                text = path.path or "/"
+                is_narrowed = options.regex or (path.path_type == "ImplementationSpecific" and text[-1] not in "/*")
+                parents = ((text[:end], False) for end, char in enumerate(text) if char == "/")
+                if options.restrictions and is_narrowed and not prefixes.isdisjoint(parents):
+                    found[key] = text
+        return found
 
     def add(self, ingress: Ingress, requested: Annotated) -> Iterator[str]:
         """Add an Ingress, and yield a message for each part that cannot be served."""
@@ -144,7 +174,10 @@ class _Sites:
             default = rules.rule_of(self._view, namespace, ingress.spec.default_backend, options, Match(), "")
             yield from filter(None, [_backend_problem(default)])
             rank = bool(ingress.spec.rules), ingress.metadata.created_seconds, full_name(ingress)
-            self.fallbacks.append((rank, default))
+            hosts = ((rule.host or "").lower() for rule in ingress.spec.rules)
+            # Other hosts must not offer a way around a restriction that another Ingress puts on the whole host.
+            if options.closed or not any(each in self._with_certificates or each in self._closed_by for each in hosts):
+                self.fallbacks.append((rank, default))
         for rule in ingress.spec.rules:
             host = (rule.host or "").lower()
             site, options = self._sites[host], requested
@@ -175,6 +208,12 @@ class _Sites:
                 options = replace(requested, regex=False, string_prefixes=False)
                 if requested.app_root:
                     yield f"app-root has no effect, because {host or 'any host'} belongs to another namespace"
+            if narrowed := self._bypassed.get((host, namespace)):
+                reason = (
+                    f"{host or 'any host'} belongs to another namespace, so the restricted path {narrowed} cannot "
+                    "match as in nginx: give it the pathType Prefix, without use-regex or rewrite-target"
+                )
+                options = replace(options, closed=options.closed or reason)
             if (closer := self._closed_by.get(host)) is not None:
                 reason = f"{host or 'any host'} is closed by an access restriction of Ingress {full_name(closer)}"
                 options = replace(options, closed=options.closed or reason)
@@ -187,9 +226,24 @@ class _Sites:
         site, text, key = self._sites[host], path.path or "", rules.path_key(path)
         if (owner := self._owned[host]) != ingress.metadata.namespace and (host, key) in self._owners_paths:
             return f"{host or 'any host'}{text or '/'} belongs to namespace {owner}, which owns the host"
+        match = rules.path_match(
+            path,
+            options,
+            among_regexes=host in self._with_regexes,
+            among_restricted=host in self._with_restrictions,
+            is_owner=owner == ingress.metadata.namespace,
+        )
         if key in site.paths:
-            return f"{host or 'any host'}{text or '/'} belongs to an older Ingress"
-        match = rules.path_match(path, options, among_regexes=host in self._with_regexes)
+            older, older_options = site.paths[key]
+            is_same = (site.written[key].path, site.written[key].path_type) == (path.path, path.path_type)
+            if is_same or not options.restrictions or older.namespace != ingress.metadata.namespace:
+                return f"{host or 'any host'}{text or '/'} belongs to an older Ingress"
+            # In nginx, /a and /a/, or two types of a path, do not conflict, so the restriction was in effect.
+            if options.restrictions != older_options.restrictions:
+                reason = f"{host or 'any host'}{text} is also in an older Ingress with other restrictions: remove one"
+                options = replace(options, closed=reason)
+                site.paths[key] = replace(older, backends=(RuleBackend(),), redirect=None), options
+            key = f"{text} {path.path_type}", key[1]
         self._regex_chars[full_name(ingress)] += len(match.path) if match.path_type == "Regex" else 0
         if match.path_type == "Regex" and self._regex_chars[full_name(ingress)] > REGEX_CHARS_MAX:
             # Another namespace must not be able to close the owner's host.
@@ -199,6 +253,8 @@ class _Sites:
             site.closed = closed  # the restricted requests must not reach an unrestricted path
             return f"{TOO_MANY_REGEXES}, so the host's requests get a 503 response: split the Ingress"
         rule = rules.rule_of(self._view, ingress.metadata.namespace, path.backend, options, match, text)
+        if options.literal_paths and not options.regex:
+            rule = replace(rule, literal_path=rules.literal_match(path))
         if is_for_masters(ingress, path.backend) and not options.closed and rule.redirect is None:
             rule = replace(rule, backends=(masters_backend(self._view),))
         problem = rule_problem(rule)
@@ -208,7 +264,7 @@ class _Sites:
             rule = Rule(matches=(rules.covering_match(text),), backends=(RuleBackend(),), namespace=rule.namespace)
         if not text.startswith(CHALLENGE_PATH):
             rule = replace(rule, https_port=self._https_port(ingress, options, host))
-        site.paths[key] = rule, options
+        site.paths[key], site.written[key] = (rule, options), path
         if options.passthrough:
             site.passthrough = site.passthrough or rule
         return f"{host or 'any host'}: {problem}" if problem else _backend_problem(rule)
@@ -263,18 +319,31 @@ class _Sites:
 
     def hosts(self) -> Iterator[tuple[str, HostRules]]:
         for name, site in self._sites.items():
-            paths = [site.paths[key][0] for key in sorted(site.paths, key=lambda key: (-len(key[0]), not key[1]))]
+            keys = sorted(site.paths, key=lambda key: (-len(key[0]), not key[1]))
+            if name in self._with_regexes and name in self._with_restrictions:  # the order of nginx
+                texts = {key: path.path or "/" for key, path in site.written.items()}
+                keys = sorted(texts, key=lambda key: (len(texts[key]), texts[key]), reverse=True)
+            paths, default = [site.paths[key][0] for key in keys], site.default
+            if site.client_certificates is not None:
+                paths, default = (
+                    list(map(_without_certificate_headers, paths)),
+                    default and _without_certificate_headers(default),
+                )
             yield (
                 name,
                 HostRules(
                     since=site.since,
                     rules=(*filter(None, [site.app_root, site.closed]), *paths),
-                    default=site.default,
+                    default=default,
                     redirect=site.redirect,
                     passthrough=site.passthrough,
                     client_certificates=site.client_certificates,
                 ),
             )
+
+
+def _without_certificate_headers(rule: Rule) -> Rule:
+    return replace(rule, untrusted_headers=(*rule.untrusted_headers, *_CERTIFICATE_HEADERS))
 
 
 def _backend_problem(rule: Rule) -> str:

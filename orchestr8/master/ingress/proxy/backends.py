@@ -40,6 +40,7 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
     lines = [
         *(filters.https_redirect_lines(rule.https_port) if rule.https_port is not None else ()),
         *filters.address_lines(rule.access, files),
+        *(filters.literal_path_lines(rule.literal_path) if rule.literal_path is not None else ()),
         # before authentication, because a preflight has no credentials
         *(filters.cors_lines(rule.cors) if rule.cors is not None else ()),
         *filters.limit_lines(rule.access, files),

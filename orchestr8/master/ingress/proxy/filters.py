@@ -22,6 +22,7 @@ RATES = "rates"
 BURST_SECONDS = 5  # a client can burst this many seconds' worth of requests, as in ingress-nginx
 WELL_KNOWN_PORTS = {"http": 80, "https": 443}
 FORWARDED_SCHEME = "txn.forwarded"  # variable: the client's scheme, if a trusted proxy reported it
+SENT_PATH = "txn.sent"  # variable: the path before normalization, if that may change it
 _IS_FORWARDED = f"{{ var({FORWARDED_SCHEME}) -m found }}"
 _REQUEST_HOST = r"%[req.fhdr(host),regsub(:\d*$,)]"
 _LUA_HASHES = ("$apr1$", "{SHA}")
@@ -125,7 +126,20 @@ def cors_lines(cors: Cors) -> Iterator[str]:
     yield f"{set_header}-max-age {quoting.number(cors.max_age_seconds, 0, _INT_MAX)} if allowed preflight"
 
 
+def literal_path_lines(match: Match) -> Iterator[str]:
+    """Yield the lines that reject a request that another proxy might have given to a different rule."""
+    method = "str" if match.path_type == "Exact" else "beg"
+    yield answer(400, f" unless {{ path -m {method} -- {quoting.word(match.path)} }}")
+    yield answer(400, f" if {{ var({SENT_PATH}),concat(/) -m sub /./ /../ }}")
+
+
 def path_lines(change: PathChange, match: Match) -> Iterator[str]:
+    if change.kind == "Strip":
+        yield answer(400, f" unless {{ path -m beg -- {quoting.word(change.value)} }}")
+        yield f"{REQUEST} set-path /%[path,bytes({len(change.value.encode())})]"
+        yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"
+        yield answer(400, " if { path,url_dec,concat(/) -m beg /./ /../ }")  # the prefix has ended inside a segment
+        return
     if change.kind == "Full":
         yield f"{REQUEST} set-path {quoting.new_path(change.value or '/')}"
         return

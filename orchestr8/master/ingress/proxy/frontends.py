@@ -48,8 +48,8 @@ _HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
 # Match the normalized path, as backends will see it. Otherwise /%61dmin would bypass the rules for /admin.
 _PATH_LINES = (
     f"{REQUEST} set-var(txn.path) path",
-    f"{REQUEST} set-var(txn.odd) bool(1) if {{ var(txn.path) -m sub % // /. }}",
-    "acl odd var(txn.odd) -m found",
+    f"{REQUEST} set-var({filters.SENT_PATH}) path if {{ var(txn.path) -m sub % // /. }}",
+    f"acl odd var({filters.SENT_PATH}) -m found",
     f"{REQUEST} normalize-uri path-strip-dot if odd",
     f"{REQUEST} normalize-uri path-strip-dotdot full if odd",
     f"{REQUEST} set-var(txn.path) path,url_dec,regsub(//+,/,g) if odd",
@@ -139,6 +139,8 @@ def _site_matches(
         backend, backend_files = _backend(rule, match, listener)
         files.update(backend_files)
         with contextlib.suppress(quoting.InvalidProxyValue):
+            if match.path_type == "Regex" and (rule.access.is_restricted or _is_closed(rule)):
+                found.reject_undecided(rank, match)
             found.add(rank, match, backend)
             if rule.canary is not None:
                 canary, canary_files = _backend(replace(rule, backends=(rule.canary.backend,)), match, listener)
@@ -146,6 +148,10 @@ def _site_matches(
                 for condition, is_canary in matches.canary_choices(rule, rule.canary, files):
                     found.divert(rank, condition, canary if is_canary else backend)
     return found, files
+
+
+def _is_closed(rule: Rule) -> bool:
+    return bool(rule.backends) and not any(each.addresses or each.external for each in rule.backends)
 
 
 @lru_cache(maxsize=CACHED)

@@ -116,13 +116,22 @@ class SiteMatches:
     def add(self, rank: int, match: Match, backend: str) -> None:
         """Route the requests that ``match`` selects to ``backend``. Raises InvalidProxyValue."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
-        # As a map key, a string prefix that ends with a dot could match the beginning of _END.
-        if is_plain and quoting.is_map_key(key := _key(match)) and not key.endswith("."):
+        # As a map key, a string prefix that ends with a slash or a dot could match the beginning of _END.
+        overlaps_end = match.path_type == "StringPrefix" and _key(match).endswith(("/", "."))
+        if is_plain and not overlaps_end and quoting.is_map_key(key := _key(match)):
             # The longest key wins in the map, so skip a key that is below a higher-ranked prefix.
             if not any(key[: end + 1] in self.paths for end, char in enumerate(key) if char == "/"):
                 self.paths[key] = f"{rank}:{backend}"
             return
         self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", *conditions(match)], f"{rank}:{backend}"))
+
+    def reject_undecided(self, rank: int, match: Match) -> None:
+        """Respond with 404 if a path exceeds the step limit of the regular expression, instead of trying other matches.
+
+        Raises InvalidProxyValue.
+        """
+        is_decided = f"var(txn.path) -m reg {quoting.regex(match.path, or_anything=True)}"
+        self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", f"!{is_decided}"], f"{rank}:{UNMATCHED}"))
 
     def divert(self, rank: int, condition: str, backend: str) -> None:
         """Send the requests that the match at ``rank`` has taken to another backend, if they meet the condition."""
@@ -138,7 +147,10 @@ def backend_lines(sites: Sequence[SiteMatches], files: Files) -> Iterator[str]:
     lines = []
     for number, site in enumerate(sites):
         for required, value in site.choices + site.diversions:
-            names = [acls.setdefault(each, f"c{len(acls)}") for each in (f"var(txn.site) -m str {number}", *required)]
+            names = [
+                "!" * each.startswith("!") + acls.setdefault(each.removeprefix("!"), f"c{len(acls)}")
+                for each in (f"var(txn.site) -m str {number}", *required)
+            ]
             lines.append(f"{REQUEST} set-var(txn.to) str({value}) if {' '.join(names)}")
     yield from (f"acl {name} {condition}" for condition, name in acls.items())
     yield from lines

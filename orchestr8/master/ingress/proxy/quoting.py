@@ -194,8 +194,11 @@ def new_path(text: str, *, groups: bool = False, rest: str = "") -> str:
 
 
 @lru_cache(maxsize=_CHARS_MAX)
-def regex(text: str) -> str:
-    """Quote a regular expression, anchored to match the whole text."""
+def regex(text: str, *, or_anything: bool = False) -> str:
+    """Quote a regular expression, anchored to match the whole text.
+
+    With ``or_anything``, the result fails to match only if the expression exceeds the step limit.
+    """
     word(text)
     position, size = 0, len(text)
     while position < len(text):
@@ -215,7 +218,7 @@ def regex(text: str) -> str:
             re._parser.parse(text)  # type: ignore[attr-defined]
     except re.error as error:
         raise InvalidProxyValue(text, f"is not a valid regular expression: {error.msg}") from None
-    return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z")
+    return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z" + ("|^" if or_anything else ""))
 
 
 def origin(text: str) -> str:

@@ -74,9 +74,12 @@ class HeaderChanges(_Part, frozen=True, kw_only=True):
 
 
 class PathChange(_Part, frozen=True, kw_only=True):
-    """A replacement for the ``Full`` path or the matched ``Prefix``. With ``Regex``, $1 to $9 are capture groups."""
+    """A replacement for the ``Full`` path or the matched ``Prefix``. With ``Regex``, $1 to $9 are capture groups.
 
-    kind: Literal["Full", "Prefix", "Regex"]
+    ``Strip`` removes ``value`` from the start of the path.
+    """
+
+    kind: Literal["Full", "Prefix", "Regex", "Strip"]
     value: str
 
 
@@ -157,6 +160,10 @@ class AccessRules(_Part, frozen=True, kw_only=True):
     requests_per_second: int | None = None
     counter: str = ""
 
+    @property
+    def is_restricted(self) -> bool:
+        return bool(self.allowed or self.denied or self.basic_auth or self.forward_auth)
+
 
 class SessionCookie(_Part, frozen=True, kw_only=True):
     """Cookie-based session affinity to one backend address. Without a max age it is a session cookie."""
@@ -236,6 +243,9 @@ class Rule(_Part, frozen=True, kw_only=True):
     redirected to it. Requests with the same value of ``hash_by``, a text with nginx variables, go to the same address.
     ``untrusted_headers`` carry an identity on other paths, and are removed from requests. ``host`` is the name of its
     virtual host, under which its requests are counted; ``order.py`` sets it.
+
+    A request gets 400 if it matches ``literal_path`` only after decoding or normalization. An ``http_only`` rule
+    responds with 404 on an Ingress's HTTPS listener.
     """
 
     matches: tuple[Match, ...] = (Match(),)
@@ -254,6 +264,8 @@ class Rule(_Part, frozen=True, kw_only=True):
     hash_by: str = ""
     canary: Canary | None = None
     https_port: int | None = None
+    http_only: bool = False
+    literal_path: Match | None = None
     timeouts: Timeouts = Timeouts()
     grpc: bool = False
     namespace: str = ""

@@ -52,10 +52,17 @@ CLOSED = [
     {SNIPPET: "if ($request_method != GET) { return 405; }"},
     {SNIPPET: 'if ($cookie_user = "") { return 302 /login; }'},
     {SNIPPET: "location /metrics { rewrite ^ / last; }"},
+    {SNIPPET: "location /metrics { access_log off; }"},
+    {SNIPPET: "rewrite ^/admin https://sso.example.org redirect;"},
+    {f"{NGINX}enable-modsecurity": "true"},
+    {f"{NGINX}enable-owasp-core-rules": "true"},
+    {f"{NGINX}whitelist-source-range": ""},
+    {f"{NGINX}denylist-source-range": " , "},
 ]
 OPEN = [
     {SNIPPET: '# deny all;\nmore_set_headers "X-Frame-Options: deny";\nproxy_set_header a ${host};'},
     {SNIPPET: "if ($request_method = OPTIONS) { return 204; }"},
+    {SNIPPET: "if ($host = www.h.com) { rewrite ^/(.*)$ https://h.com/$1 permanent; }"},
     {f"{NGINX}enable-global-auth": "false", f"{NGINX}limit-whitelist": "192.0.2.1"},
     {f"{TRAEFIK}router.entrypoints": "web, websecure", f"{TRAEFIK}router.tls": "true"},
     {"alb.ingress.kubernetes.io/auth-type": "none", "alb.ingress.kubernetes.io/ssl-policy": "modern"},
