@@ -6,10 +6,13 @@ Source: Docker Engine API 1.41. Paths carry no version, because newer engines re
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import os
+import posixpath
 import shutil
 import socket
+import tarfile
 from collections.abc import Iterator
 from http import HTTPStatus
 from pathlib import Path
@@ -19,7 +22,9 @@ from urllib.parse import quote
 import msgspec
 
 from orchestr8.cli.failures import UNREACHABLE, Failure
+from orchestr8.compose.from_docker import traefik_config
 from orchestr8.compose.from_docker.containers import (
+    ContainerFiles,
     DockerContainer,
     DockerImage,
     DockerInventory,
@@ -31,6 +36,7 @@ T = TypeVar("T")
 _DEFAULT_HOST = "unix:///var/run/docker.sock"
 _REQUEST_SECONDS = 120.0
 _SAVE_SECONDS = 3_600.0  # Docker sends nothing until it has assembled the whole archive
+_CONFIG_BYTES_MAX, _CONFIG_FILES_MAX = 2**20, 500
 _LISTENING = "0A"  # include/net/tcp_states.h
 _LOOPBACK_V6 = "00000000000000000000000001000000"
 
@@ -63,7 +69,10 @@ class EngineClient:
                 "Docker is rootless or uses userns-remap, so the copied files would have the wrong owners",
                 "run `orchestr8 compose up`, and move the data with the application's own dump and restore",
             )
-        containers = self.containers()
+        containers = tuple(
+            each.with_files(traefik_config.read_files(each, functools.partial(self._config_files, each.id)))
+            for each in self.containers()
+        )
         own = [each for each in containers if each.belongs_to(project)]
         volumes = {name for each in own for name in each.volume_names}
         return DockerInventory(
@@ -108,6 +117,28 @@ class EngineClient:
             self._request("GET", f"/images/{image_id}/get", seconds=_SAVE_SECONDS) as response,
         ):
             shutil.copyfileobj(response, file)
+
+    def _config_files(self, container_id: str, path: str) -> ContainerFiles:
+        """Return the YAML and TOML files at or below a path, as the container sees them. It need not be running."""
+        files: ContainerFiles = {}
+        try:
+            with (
+                self._request("GET", f"/containers/{container_id}/archive?path={quote(path)}") as response,
+                tarfile.open(fileobj=response, mode="r|") as archive,
+            ):
+                for member in archive:
+                    name = posixpath.normpath(posixpath.join(posixpath.dirname(path), member.name))
+                    if len(files) > _CONFIG_FILES_MAX:
+                        return {path: None}
+                    if not member.isdir() and (name == path or name.lower().endswith(traefik_config.EXTENSIONS)):
+                        is_readable = member.isfile() and member.size <= _CONFIG_BYTES_MAX
+                        content = archive.extractfile(member) if is_readable else None
+                        files[name] = content.read() if content else None
+        except DockerRefused as error:
+            return {} if error.status == HTTPStatus.NOT_FOUND else {path: None}
+        except tarfile.TarError:
+            return {path: None}
+        return files
 
     def _get(self, path: str, shape: type[T]) -> T:
         with self._request("GET", path) as response:

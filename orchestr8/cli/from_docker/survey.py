@@ -25,7 +25,7 @@ from orchestr8.cli.objects.compose_imported import COPY_STATE, USED
 from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover
-from orchestr8.compose.from_docker.traefik import is_traefik
+from orchestr8.compose.from_docker.traefik_config import is_traefik
 from orchestr8.compose.live import annotation, service_of
 from orchestr8.compose.objects import Object
 from orchestr8.compose.project import Project, read_local

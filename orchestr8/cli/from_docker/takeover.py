@@ -25,7 +25,8 @@ from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key
 from orchestr8.cli.objects.compose_routes import apply_all, validate_route_objects
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.compose.convert import ConvertedProject
-from orchestr8.compose.from_docker.traefik import is_traefik, route_objects, setup_object
+from orchestr8.compose.from_docker.traefik import route_objects, setup_object
+from orchestr8.compose.from_docker.traefik_config import is_traefik
 from orchestr8.compose.objects import Object, label_value
 from orchestr8.util.sizes import format_size
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 _COMPOSE = "com.docker.compose."
+ContainerFiles = dict[str, bytes | None]  # by path; None if the file exists, but cannot be read
 
 
 class _DockerStruct(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -29,6 +30,10 @@ class DockerPortBinding(_DockerStruct, frozen=True, kw_only=True):
     host_ip: str = ""
     host_port: str = ""
 
+    @property
+    def is_public(self) -> bool:
+        return self.host_ip in ("", "0.0.0.0", "::")
+
 
 class DockerHostConfig(_DockerStruct, frozen=True, kw_only=True):
     restart_policy: DockerRestartPolicy = DockerRestartPolicy()
@@ -44,6 +49,7 @@ class DockerConfig(_DockerStruct, frozen=True, kw_only=True):
     exposed_ports: dict[str, object] | None = None
     volumes: dict[str, object] | None = None
     stop_timeout: int | None = None
+    working_dir: str = ""
 
 
 class DockerHealth(_DockerStruct, frozen=True, kw_only=True):
@@ -63,17 +69,25 @@ class DockerNetworks(_DockerStruct, frozen=True, kw_only=True):
 
 
 class DockerContainer(_DockerStruct, frozen=True, kw_only=True):
-    """``image`` is the ID of the image, and ``config.image`` is the name that it had."""
+    """``image`` is the ID of the image, and ``config.image`` is the name that it had.
+
+    ``path`` is the program that it runs. ``files`` is not from Docker's report, and has Traefik's configuration.
+    """
 
     id: str
     path_name: str = msgspec.field(name="Name")
     image: str
+    path: str = ""
     args: tuple[str, ...] | None = None
     state: DockerState = DockerState()
     config: DockerConfig = DockerConfig()
     host_config: DockerHostConfig = DockerHostConfig()
     mounts: tuple[DockerMount, ...] | None = None
     network_settings: DockerNetworks = DockerNetworks()
+    files: ContainerFiles = {}
+
+    def with_files(self, files: ContainerFiles) -> DockerContainer:
+        return msgspec.structs.replace(self, files=files)
 
     @property
     def name(self) -> str:
@@ -105,12 +119,6 @@ class DockerContainer(_DockerStruct, frozen=True, kw_only=True):
     @property
     def networks(self) -> set[str]:
         return set(self.network_settings.networks or ()) - {"host", "none"}
-
-    @property
-    def private_addresses(self) -> set[str]:
-        """Return the addresses of the published ports, unless one of the ports is open on all addresses."""
-        addresses = {each.host_ip for bound in (self.host_config.port_bindings or {}).values() for each in bound or ()}
-        return addresses if addresses.isdisjoint(("", "0.0.0.0", "::")) else set()
 
     @property
     def published_tcp_ports(self) -> set[int]:

@@ -21,7 +21,8 @@ from orchestr8.compose.from_docker.containers import (
 )
 from orchestr8.compose.from_docker.images import ImportedImage, imported_name, with_images
 from orchestr8.compose.from_docker.traefik import TraefikRoute
-from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
+from orchestr8.compose.from_docker.traefik_config import is_traefik
+from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, find_setup, is_routed
 from orchestr8.compose.objects import Notes, Object
 from orchestr8.compose.project import FROM_ENV_FILES, Project
 from orchestr8.compose.storage import BindSources
@@ -81,7 +82,7 @@ def plan_takeover(written: Project, docker: DockerInventory, target: TakeoverTar
         known = ", ".join(sorted({each.compose_label("project") for each in docker.containers} - {""}))
         hint = f"choose one of {known} with -p, or " if known else ""
         raise NotFound(f"Docker has no containers of the project {written.name}: {hint}run `docker compose create`")
-    notes, proxies = Notes(), list(filter(traefik.is_traefik, docker.containers))
+    notes, proxies = Notes(), list(filter(is_traefik, docker.containers))
     replaced = sorted({each.service for each in own if each in proxies} & written.services.keys())
     project = _without_services(written, replaced)
     _check_containers(project, own, replaced, notes)
@@ -100,7 +101,7 @@ def plan_takeover(written: Project, docker: DockerInventory, target: TakeoverTar
     state = ClusterInputs({name: _volume_paths(image) for name, image in found.items()}, target.claims)
     conversion = convert(project, target.sources, state)
     volumes, host_paths = _match_mounts(conversion, own, docker, notes)
-    setup = traefik.find_setup(project, docker.containers, proxies)
+    setup = find_setup(project, docker.containers, notes)
     routes = traefik.find_routes(project, setup, notes)
     stopped = [*own, *(each for each in _proxies_to_stop(proxies, own, routes, target, notes) if each not in own)]
     _check_neighbours([each for each in docker.containers if each.state.running], stopped, volumes, notes)
@@ -227,12 +228,8 @@ def _proxies_to_stop(
 ) -> Iterator[DockerContainer]:
     """Yield the proxies that have the ports of Ingress. A stopped one must not come back and take them either."""
     for proxy in proxies if routes else ():
-        notes.warn(proxy.name, "its configuration files are not read: check them for routes and access restrictions")
-        if addresses := ", ".join(sorted(proxy.private_addresses)):
-            notes.refusals.append(
-                f"{proxy.name} listens only on {addresses}, but Ingress would serve its sites on every address: remove "
-                "Traefik's labels, and write an Ingress with an address list (docs/guide/migrate-ingress.md)"
-            )
+        if proxy.files:
+            notes.warn(proxy.name, "the routers and certificates in its configuration files are not moved")
         ports = target.proxy_ports if proxy.host_config.network_mode == "host" else proxy.published_tcp_ports
         if not ports & target.proxy_ports:
             if proxy.state.running:
@@ -266,13 +263,13 @@ def _check_neighbours(
     for volume in volumes.values():
         if users := names_of(each for each in others if volume.name in each.volume_names):
             notes.refusals.append(f"the volume {volume.name} is also used by {users}: stop them first")
-    proxies = [each for each in stopped if each in running and traefik.is_traefik(each)]
-    if proxies and (served := names_of(each for each in others if traefik.is_routed(each))):
+    proxies = [each for each in stopped if each in running and is_traefik(each)]
+    if proxies and (served := names_of(each for each in others if is_routed(each.labels))):
         notes.refusals.append(
             f"{names_of(proxies)} must stop, but it also serves {served}: run `docker compose stop` in those "
             "projects, and move them right after this one"
         )
-    networks = {name for each in stopped if not traefik.is_traefik(each) for name in each.networks}
+    networks = {name for each in stopped if not is_traefik(each) for name in each.networks}
     if peers := names_of(each for each in others if each.networks & networks):
         notes.warn(peers, "they share a network with the project, and will no longer reach its services by name")
 

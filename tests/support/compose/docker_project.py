@@ -48,8 +48,7 @@ services:
       traefik.http.routers.admin.rule: Host(`admin.example.org`) && PathPrefix(`/app`)
       traefik.http.routers.admin.entrypoints: websecure
       traefik.http.routers.admin.tls: "true"
-      traefik.http.routers.admin.middlewares: login,strip
-      traefik.http.middlewares.login.basicauth.users: "admin:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="
+      traefik.http.routers.admin.middlewares: login@file,strip
       traefik.http.middlewares.strip.stripprefix.prefixes: /app
       traefik.http.services.shop.loadbalancer.server.port: "8080"
 volumes:
@@ -61,18 +60,29 @@ services:
     image: traefik:3
     restart: always
     ports: ["80:80", "443:443"]
+    volumes:
+      - /run/docker.sock:/var/run/docker.sock
+      - ./traefik.yml:/etc/traefik/traefik.yml:ro
+      - ./dynamic:/dynamic:ro
 """
 # The image is empty apart from BusyBox, so the program and its libraries come from the host.
 _REAL_TRAEFIK = """\
-    command: /traefik --providers.docker --providers.docker.exposedbydefault=false --global.checknewversion=false
-      --entrypoints.web.address=:80 --entrypoints.web.transport.lifecycle.gracetimeout=1s
-      --entrypoints.websecure.address=:443 --entrypoints.websecure.transport.lifecycle.gracetimeout=1s
-    volumes: ["/run/docker.sock:/var/run/docker.sock", "{}:/traefik:ro", "/lib:/lib:ro", "/lib64:/lib64:ro"]
+      - {}:/traefik:ro
+      - /lib:/lib:ro
+      - /lib64:/lib64:ro
+    command: /traefik
 """
 _PORT_HOLDER = """\
     command: sh -c "trap exit TERM; httpd -f -p 80 & wait"
-    volumes: ["/run/docker.sock:/var/run/docker.sock"]
 """
+_TRAEFIK_SETTINGS = """\
+global: {checkNewVersion: false, sendAnonymousUsage: false}
+providers: {docker: {exposedByDefault: false}, file: {directory: /dynamic}}
+entryPoints:
+  web: {address: ":80", transport: {lifeCycle: {graceTimeOut: 1s}}}
+  websecure: {address: ":443", transport: {lifeCycle: {graceTimeOut: 1s}}}
+"""
+_LOGIN_MIDDLEWARE = 'http.middlewares.login.basicAuth.users = ["admin:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]'
 # Each write also replaces a file, so that the last copy must add and delete files.
 _WRITE = """\
 #!/bin/sh
@@ -110,10 +120,12 @@ class DockerProject:
     def __init__(self, host: DockerHost, archive: str, traefik: Path | None) -> None:
         self.host = host
         proxy = _PROXY + (_REAL_TRAEFIK.format(traefik) if traefik else _PORT_HOLDER)
-        self.run_anywhere(f"mkdir -p {DIRECTORY}/conf/store/cgi-bin {DIRECTORY}/conf/web/cgi-bin")
+        self.run_anywhere(f"mkdir -p {DIRECTORY}/conf/store/cgi-bin {DIRECTORY}/conf/web/cgi-bin {DIRECTORY}/dynamic")
         for path, text in {
             "compose.yaml": _FILE,
             "compose.override.yaml": proxy,
+            "traefik.yml": _TRAEFIK_SETTINGS,
+            "dynamic/login.toml": _LOGIN_MIDDLEWARE,
             "conf/store/name": "the store",
             "conf/store/cgi-bin/write": _WRITE,
             "conf/web/cgi-bin/read": _READ,

@@ -14,7 +14,7 @@ from orchestr8.compose.files import Options
 from orchestr8.compose.from_docker.containers import DockerContainer, DockerImage, DockerInventory, DockerVolume
 from orchestr8.compose.from_docker.plan import TakeoverPlan, TakeoverTarget, plan_takeover
 from orchestr8.compose.from_docker.traefik import find_routes, route_objects, setup_object
-from orchestr8.compose.from_docker.traefik_setup import read_setup
+from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, read_setup
 from orchestr8.compose.objects import Notes
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
@@ -33,6 +33,8 @@ TARGET = TakeoverTarget(
 IMAGE = "sha256:" + "ab" * 32
 ROUTER = "traefik.http.routers.web"
 HOST = {f"{ROUTER}.rule": "Host(`shop.example.org`)"}
+BLOG = {"traefik.http.routers.blog.rule": "Host(`blog.example.org`)"}
+WEB, SECURE = "--entrypoints.web.address=:80", "--entrypoints.websecure.address=:443"
 
 
 def container(service: str, project: str = "shop", labels: dict | None = None, **fields: Any) -> DockerContainer:
@@ -46,9 +48,9 @@ def volume(name: str, target: str) -> dict[str, str]:
     return {"Type": "volume", "Name": name, "Destination": target}
 
 
-def proxy(*arguments: str, address: str = "") -> DockerContainer:
-    ports = {"PortBindings": {"80/tcp": [{"HostIp": address, "HostPort": "80"}]}}
-    return container("traefik", "edge", Args=["--providers.docker", *arguments], HostConfig=ports)
+def proxy(*arguments: str, address: str = "", project: str = "edge", **fields: Any) -> DockerContainer:
+    ports = {"PortBindings": {f"{port}/tcp": [{"HostIp": address, "HostPort": str(port)}] for port in (80, 443)}}
+    return container("traefik", project, Args=["--providers.docker", *arguments], **{"HostConfig": ports} | fields)
 
 
 def plan(web: dict[str, Any], *containers: DockerContainer, more: dict | None = None, **target: Any) -> TakeoverPlan:
@@ -98,8 +100,8 @@ WITH_DATA = container("web", Mounts=[volume("data", "/data")])
         ({}, [container("web", HostConfig={"AutoRemove": True})], "Docker would delete shop-web-1"),
         ({"ports": ["127.0.0.1:8080:80"]}, [container("web")], "published on 127.0.0.1:8080"),
         ({"ports": ["80:80"], "labels": HOST}, [container("web")], "port 80, which Ingress needs"),
-        ({"labels": HOST}, [container("web"), proxy(), container("web", "blog", HOST)], "also serves blog-web-1"),
-        ({"labels": HOST}, [container("web"), proxy(address="100.64.0.1")], "listens only on 100.64.0.1"),
+        ({"labels": HOST}, [container("web"), proxy(), container("web", "blog", BLOG)], "also serves blog-web-1"),
+        ({"labels": HOST}, [container("web"), proxy(address="100.64.0.1")], "not port 80 or 443 of every"),
     ],
 )
 def test_a_move_that_would_lose_data_or_a_site_is_refused(web: dict, containers: list, message: str) -> None:
@@ -108,7 +110,7 @@ def test_a_move_that_would_lose_data_or_a_site_is_refused(web: dict, containers:
 
 
 def test_traefik_keeps_running_if_ingress_has_other_ports() -> None:
-    containers = (container("web"), proxy(), container("web", "blog", HOST))
+    containers = (container("web"), proxy(), container("web", "blog", BLOG))
     found = plan({"labels": HOST}, *containers, proxy_ports=frozenset({8000, 8443}))
     assert [each.name for each in found.containers] == ["shop-web-1"]
     assert any("send the project's requests there yourself" in each for each in found.warnings)
@@ -138,14 +140,15 @@ def test_the_usual_pair_of_routers_becomes_one_ingress_for_each_host() -> None:
         "traefik.http.middlewares.secure.redirectscheme.scheme": "https",
     }
     with pytest.raises(Conflict, match="the cluster has no ACME account"):
-        ingresses(labels)
-    first, second = ingresses(labels, has_acme=True)
+        ingresses(labels, WEB, SECURE)
+    first, second = ingresses(labels, WEB, SECURE, has_acme=True)
     assert [each["spec"]["tls"][0]["hosts"] for each in (first, second)] == [["shop.example.org"], ["www.example.org"]]
     assert first["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["port"] == {"number": 8080}
     assert first["metadata"]["annotations"] == {
         "nginx.ingress.kubernetes.io/allowlist-source-range": "192.0.2.0/24,198.51.100.7",
         "ingress.orchestr8.io/cluster-ca": "true",
-        "ingress.orchestr8.io/redirect-to-https": "true",
+        "ingress.orchestr8.io/literal-paths": "true",
+        "nginx.ingress.kubernetes.io/force-ssl-redirect": "true",
     }
 
 
@@ -172,18 +175,87 @@ def test_only_the_containers_that_traefik_exposes_get_an_ingress() -> None:
     ("labels", "arguments", "message"),
     [
         ({f"{ROUTER}.rule": "Host(`a.org`) && ClientIP(`192.0.2.1`)"}, [], "is not Host"),
-        ({f"{ROUTER}.rule": "Host(`a.org`) || Host(`b.org`) && Path(`/x`)"}, [], "is not Host"),
-        ({f"{ROUTER}.rule": "Host(`a.org/x`)"}, [], "must be an ASCII host name"),
+        ({f"{ROUTER}.rule": "Host(`a.org`) || Path(`/x`)"}, [], "is not Host"),
+        ({f"{ROUTER}.rule": "Host(`a.org/x`)"}, [], "is not Host"),
         ({f"{ROUTER}.middlewares": "sso@file"}, [], "sso@file is not defined in labels"),
         ({f"{ROUTER}.middlewares": "m", "traefik.http.middlewares.m.forwardauth.address": "x"}, [], "forwardauth"),
         ({f"{ROUTER}.tls.options": "mutual@file"}, [], "tls.options cannot be translated"),
         ({f"{ROUTER}.entrypoints": "vpn"}, [], "vpn may be private"),
         ({f"{ROUTER}.entrypoints": "web"}, ["--entrypoints.web.address=192.0.2.1:80"], "web may be private"),
-        ({f"{ROUTER}.entrypoints": "web"}, ["--entrypoints.web.http.middlewares=sso@file"], "sso@file"),
+        ({f"{ROUTER}.entrypoints": "web"}, [WEB, "--entrypoints.web.http.middlewares=sso@file"], "sso@file"),
         ({f"{ROUTER}.service": "api@internal"}, [], "its service is not defined"),
         ({"traefik.tcp.routers.db.rule": "HostSNI(`*`)"}, [], "only the HTTP routers"),
+        ({f"{ROUTER}.rule": "Host(`a.org`) && !Path(`/x`)"}, [], "is not Host"),
+        ({f"{ROUTER}.rule": "Host(`a.org`, `b.org`)"}, [], "Traefik 3 ignores"),
+        ({f"{ROUTER}.rule": "(" * 5000}, [], "nested too deeply"),
+        ({f"{ROUTER}.rule": " && ".join(["(Host(`a.org`) || Host(`b.org`))"] * 50)}, [], "more than 500 alternatives"),
+        ({f"{ROUTER}.entrypoints": "websecure"}, [SECURE], "must have tls on port 443"),
+        ({}, [WEB, "--entrypoints.vpn.address=:8000", "--entrypoints.vpn.asDefault"], "vpn may be private"),
+        ({}, [WEB, "--entrypoints.web.http.encodedCharacters.allowEncodedSlash=false"], "encodedCharacters"),
+        ({}, ["--providers.docker.constraints", "LabelRegex(`a`, `b`)"], "providers.docker.constraints: only Label"),
+        ({}, ["--providers.redis.endpoints=cache"], "providers.redis cannot be read"),
+        ({"traefik.http.services.web.middlewares": "m"}, [], "services.web.middlewares: not supported"),
+        ({f"{ROUTER}.middlewares": "m", "traefik.http.middlewares.m.headers.allowedHosts": "a"}, [], "allowedhosts"),
+        ({f"{ROUTER}.middlewares": "m", "traefik.http.middlewares.m.ipallowlist.sourcerange": ""}, [], "ipallowlist"),
+        ({f"{ROUTER}.middlewares": "m", "traefik.http.middlewares.m.chain.middlewares": "m"}, [], "too many"),
+        ({f"{ROUTER}.middlewares": "M", "traefik.http.middlewares.m.compress": "true"}, [], "in another case"),
     ],
 )
 def test_a_label_that_may_restrict_access_is_never_dropped(labels: dict, arguments: list, message: str) -> None:
     with pytest.raises(Conflict, match=message):
         ingresses(HOST | labels, *arguments)
+
+
+ADMIN = {"traefik.http.routers.admin.rule": "Host(`shop.example.org`) && PathPrefix(`/admin`)"}
+ONLY_HTTPS_IS_PUBLIC = {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "80"}], "443/tcp": [{"HostPort": "443"}]}
+CLIENT_CERTIFICATES = b"tls: {options: {default: {clientAuth: {clientAuthType: RequireAndVerifyClientCert}}}}"
+
+
+@pytest.mark.parametrize(
+    ("containers", "message"),
+    [
+        ([], "Docker has no Traefik container"),
+        ([proxy(), proxy(WEB, project="inner")], "several Traefiks"),
+        ([proxy(WEB, SECURE, HostConfig={"PortBindings": ONLY_HTTPS_IS_PUBLIC})], "must have tls"),
+        ([proxy(), container("web", "blog", ADMIN, State={})], "admin@blog-web-1 may take requests"),
+        ([proxy(), container("web", "blog", HOST)], "another container defines the same name"),
+        ([proxy(), container("web", labels=ADMIN)], "differs from the files in traefik.http.routers.admin.rule"),
+        ([proxy().with_files({"/etc/traefik/traefik.yml": None})], "traefik.yml is a link"),
+        ([proxy().with_files({"/traefik.toml": b"{{ secret }}"})], "traefik.toml is not plain YAML or TOML"),
+        ([proxy("--providers.file.directory=/d").with_files({"/d/a.yml": CLIENT_CERTIFICATES})], "client certificates"),
+    ],
+)
+def test_a_restriction_outside_the_labels_is_never_dropped(containers: list, message: str) -> None:
+    with pytest.raises(Conflict, match=message):
+        plan({"labels": HOST}, container("web"), *containers)
+
+
+def test_the_configuration_file_overrides_the_flags() -> None:
+    settings = b"[entryPoints.web]\naddress = ':80'\n[providers.docker]\nexposedByDefault = false"
+    found = plan({"labels": HOST}, container("web"), proxy(WEB).with_files({"/etc/traefik/traefik.toml": settings}))
+    assert found.routes == [] and any("it gets no Ingress" in each for each in found.warnings)
+
+
+def test_traefik_2_has_lists_of_hosts() -> None:
+    labels = {f"{ROUTER}.rule": "Host(`a.org`, `b.org`)"}
+    found = plan({"labels": labels}, container("web"), proxy(Config={"Image": "traefik:v2.11"}))
+    assert [each.host for each in found.routes] == ["a.org", "b.org"]
+
+
+def test_a_setup_of_release_0_2_updates_its_ingresses_in_place_and_longest_path_first() -> None:
+    plan({"labels": HOST | ADMIN}, container("web"), proxy())
+    stored = msgspec.json.decode(
+        b'{"settings":{},"middlewares":{},"exposedPorts":{"web":["80/tcp"]}}', type=TraefikSetup
+    )
+    routes = find_routes(load(Options()), stored, Notes())
+    assert [(each.url, each.has_http, each.ingress_name) for each in routes] == [
+        ("https://shop.example.org/admin", True, "shop-example-org-a73e"),
+        ("https://shop.example.org/", True, "shop-example-org-422b"),
+    ]
+
+
+def test_the_requests_of_a_service_without_an_ingress_do_not_go_to_another() -> None:
+    containers = container("web"), container("admin", labels=ADMIN), proxy()
+    admin = {"image": "admin", "labels": ADMIN | {"traefik.enable": "false"}}
+    with pytest.raises(Conflict, match="admin@shop-admin-1 may take requests"):
+        plan({"labels": HOST}, *containers, more={"admin": admin})
