@@ -20,9 +20,9 @@ from orchestr8.compose.from_docker.traefik_routers import (
     HTTPS,
     NGINX,
     Action,
-    Forwarding,
     Router,
     RouterReader,
+    RouterTarget,
 )
 from orchestr8.compose.from_docker.traefik_rules import RequestSet
 from orchestr8.compose.from_docker.traefik_setup import (
@@ -124,7 +124,7 @@ def _check_spelling(written: Sequence[Mapping[str, str]], notes: Notes) -> None:
 
 def _request_sets(routers: Sequence[Router]) -> list[RequestSet]:
     """Return each path that a router names on a host of the project, with the most specific first."""
-    own = (router for router in routers if any(isinstance(each, Forwarding) for each in router.actions.values()))
+    own = (router for router in routers if any(isinstance(each, RouterTarget) for each in router.actions.values()))
     hosts = dict.fromkeys(each.host for router in own for each in router.requests)
     named = [each for router in routers for each in router.requests]
     found = (RequestSet(host, each.path, each.is_prefix) for host in hosts for each in named if each.host in ("", host))
@@ -139,7 +139,7 @@ def _route(requests: RequestSet, routers: Sequence[Router], unselected: Sequence
     served = {
         port: _with_stripped_prefix(action, requests, router)
         for port, router in winners.items()
-        if isinstance(action := router.actions[port], Forwarding)
+        if isinstance(action := router.actions[port], RouterTarget)
     }
     if not served:
         raise ValueError(f"{winners[HTTP].name} redirects to HTTPS, where no router serves it: add one")
@@ -170,7 +170,7 @@ def _covering(router: Router, requests: RequestSet) -> list[RequestSet]:
 def _winner(requests: RequestSet, port: int, routers: Sequence[Router], unselected: Sequence[Router]) -> Router | None:
     """Return the router that takes the requests on a port, or None if no selected service has a router for them."""
     matching = [each for each in (*routers, *unselected) if port in each.actions and _covering(each, requests)]
-    own = next((each for each in matching if isinstance(each.actions[port], Forwarding)), None)
+    own = next((each for each in matching if isinstance(each.actions[port], RouterTarget)), None)
     if own is None:
         return None
     highest = max(each.priority for each in matching)
@@ -183,7 +183,7 @@ def _winner(requests: RequestSet, port: int, routers: Sequence[Router], unselect
     return winner
 
 
-def _with_stripped_prefix(target: Forwarding, requests: RequestSet, router: Router) -> Forwarding:
+def _with_stripped_prefix(target: RouterTarget, requests: RequestSet, router: Router) -> RouterTarget:
     """Choose the first prefix that applies, which must be the same for all of the requests."""
     plain = dataclasses.replace(target, stripped_prefixes=())
     for prefix in target.stripped_prefixes:

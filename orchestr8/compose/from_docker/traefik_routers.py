@@ -37,7 +37,7 @@ _RESTRICTING_HEADER_OPTION = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Forwarding:
+class RouterTarget:
     """Requests go to a port of a service. ``users`` are the lines of an htpasswd file."""
 
     service: str = ""
@@ -46,7 +46,7 @@ class Forwarding:
     stripped_prefixes: tuple[str, ...] = ()
     annotations: frozenset[tuple[str, str]] = frozenset()
 
-    def with_annotation(self, name: str, value: str) -> Forwarding:
+    def with_annotation(self, name: str, value: str) -> RouterTarget:
         if dict(self.annotations).get(NGINX + name, value) != value:
             raise ValueError(f"two of its middlewares set {name}")
         return dataclasses.replace(self, annotations=self.annotations | {(NGINX + name, value)})
@@ -64,7 +64,7 @@ class Router:
     name: str
     priority: int
     requests: Sequence[RequestSet]
-    actions: Mapping[int, Forwarding | Action]
+    actions: Mapping[int, RouterTarget | Action]
     has_acme: bool = False
 
 
@@ -124,7 +124,7 @@ class RouterReader:
                 found = self._translate(ROUTERS + name, router, notes)
                 actions = {
                     port: _with_backend(each, service, labels, router, exposed)
-                    if isinstance(each, Forwarding)
+                    if isinstance(each, RouterTarget)
                     else each
                     for port, each in found.actions.items()
                 }
@@ -144,7 +144,7 @@ class RouterReader:
             )
         if private and "entrypoints" in router:
             notes.ignore(f"{key}.entrypoints", f"{private[0]} is not port 80 or 443 of every address")
-        actions: dict[int, Forwarding | Action] = {}
+        actions: dict[int, RouterTarget | Action] = {}
         has_acme = False
         for port, options in self._listeners(router):
             if "tls.options" in options:
@@ -159,7 +159,7 @@ class RouterReader:
             raise ValueError("it must have tls on port 443, or no tls on port 80")
         rule = router.get("rule", "")
         requests = parse_rule(rule, allows_lists=self._allows_lists) if rule else [RequestSet()]
-        is_forwarding = any(isinstance(each, Forwarding) for each in actions.values())
+        is_forwarding = any(isinstance(each, RouterTarget) for each in actions.values())
         if any(each.is_approximate or (is_forwarding and not each.host) for each in requests):
             raise ValueError(f"the rule {rule!r} is not Host(NAME), with an optional Path or PathPrefix, on one line")
         priority = _priority(router.get("priority", ""), len(rule.encode()))
@@ -222,9 +222,9 @@ def _redirects(kind: str, options: Mapping[str, str]) -> bool:
 
 def _apply_middlewares(
     middlewares: Iterable[tuple[str, str, dict[str, str]]], port: int, key: str, notes: Notes
-) -> Forwarding | Action:
+) -> RouterTarget | Action:
     """Their order changes at most the status of a rejected request, because no restriction depends on the path."""
-    found = Forwarding()
+    found = RouterTarget()
     for name, kind, options in middlewares:
         if port == HTTP and _redirects(kind, options):
             return Action.REDIRECT
@@ -252,8 +252,8 @@ def _apply_middlewares(
 
 
 def _with_backend(
-    found: Forwarding, service: str, labels: Mapping[str, str], router: Mapping[str, str], exposed: Sequence[str]
-) -> Forwarding:
+    found: RouterTarget, service: str, labels: Mapping[str, str], router: Mapping[str, str], exposed: Sequence[str]
+) -> RouterTarget:
     services = groups(labels, SERVICES)
     name = router.get("service", "").lower().removesuffix("@docker")
     name = name or (next(iter(services)) if len(services) == 1 else "")

@@ -22,7 +22,7 @@ from orchestr8.cli.main import main
 from orchestr8.cli.objects import compose_routes, compose_up
 from orchestr8.compose.convert import convert
 from orchestr8.compose.file_versions import overwritten_files_warnings
-from orchestr8.compose.from_docker.traefik import setup_object
+from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
 from tests.support.apiserver.kubectl import kubectl_for
@@ -429,6 +429,30 @@ async def test_the_ingresses_of_a_moved_project_follow_its_labels(monkeypatch: p
         write_rules(web="", api="")
         await shop("up web")
         assert hosts() == ["api.org"]
+
+
+async def test_up_replaces_the_paths_and_annotations_of_release_0_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    def old_objects(*arguments: object) -> list[dict]:
+        *others, ingress = route_objects(*arguments)
+        ingress["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/rewrite-target": "/$2"}
+        ingress["spec"]["rules"][0]["http"]["paths"][0]["path"] = "/admin(/|$)(.*)"
+        return [*others, ingress]
+
+    labels = {"traefik.http.routers.web.rule": "Host(`web.org`) && PathPrefix(`/admin`)"}
+    write({"compose.yaml": json.dumps({"services": {"web": {"image": "web:1", "labels": labels}}})})
+    report = {"taken": False, "problems": {}, "enabled": True, "acme": False}
+    monkeypatch.setattr(compose_routes.HttpsSite, "report", lambda site: report)
+    setup = TraefikSetup(settings={}, middlewares={}, exposed_ports={"web": ["80/tcp"]})
+    async with running() as shop:
+        await shop("up")
+        await shop.api.request("POST", f"{SHOP}/secrets", setup_object("shop", setup))
+        with monkeypatch.context() as patch:
+            patch.setattr(compose_routes.traefik, "route_objects", old_objects)
+            await shop("up")
+        await shop("up")
+        (ingress,) = (each.obj for each in shop.api.store.view().stored_list("Ingress"))
+        assert [each.path for each in ingress.spec.rules[0].http.paths] == ["/admin*"]
+        assert not any("rewrite" in each for each in ingress.metadata.annotations)
 
 
 async def test_a_leftover_traefik_is_named_as_the_service_to_remove() -> None:
