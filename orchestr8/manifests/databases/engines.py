@@ -12,6 +12,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 POSTGRES = "postgres"
+# The owner of a database can set these for every session in it. Each use also sets search_path.
+SUPERUSER_OPTIONS = "-c role=none -c local_preload_libraries= -c standard_conforming_strings=on -c client_encoding=UTF8"
 
 # As process 1, a shell ignores a signal for which it has no trap.
 _PROLOGUE = r"""trap 'exit 1' INT TERM
@@ -41,11 +43,11 @@ echo "alter role app password '$DATABASE_PASSWORD'" |
 exec postgres -h '*' -k /tmp
 """
 # Background workers stay off, because a subscription would consume the changes that the real server needs.
-_CHECK_POSTGRES = r"""chmod 700 "$PGDATA"
+_CHECK_POSTGRES = rf"""chmod 700 "$PGDATA"
 rm -f "$PGDATA/postmaster.pid"
 echo 'local all all trust' >/tmp/hba.conf
 pg_ctl start -s -w -t 86400 -o "-h '' -k /tmp -c hba_file=/tmp/hba.conf -c archive_mode=off -c max_worker_processes=0"
-pg_dumpall -U postgres >/dev/null
+PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path=' pg_dumpall -U postgres -E SQL_ASCII >/dev/null
 """
 
 _START_MARIADB = r"""if [ ! -d /data/mariadb ]; then
@@ -65,11 +67,17 @@ END
 exec mariadbd --datadir=/data/mariadb --socket=/tmp/mariadb.sock --pid-file=/tmp/mariadb.pid \
   --bind-address='*' --skip-name-resolve --init-file=/tmp/init.sql
 """
+# Opening a view can call the application's functions with root's rights, so this reads only tables, unlike a dump.
 _CHECK_MARIADB = r"""ls /data/mariadb/mysql >/dev/null
 mariadbd --datadir=/data/mariadb --socket=/tmp/mariadb.sock --pid-file=/tmp/mariadb.pid \
   --skip-networking --skip-grant-tables --skip-slave-start &
 until mariadb -S /tmp/mariadb.sock -e 'select 1' >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
-mariadb-dump -S /tmp/mariadb.sock --all-databases >/dev/null
+mariadb -S /tmp/mariadb.sock --quick --default-character-set=utf8mb4 --delimiter=// >/dev/null <<'END'
+for t in (
+  select replace(table_schema, '`', '``') as db, replace(table_name, '`', '``') as name from information_schema.tables
+  where table_type not like '%VIEW' and table_schema <> 'performance_schema'
+) do execute immediate concat('select * from `', t.db, '`.`', t.name, '`'); end for //
+END
 """
 
 _START_VALKEY = r"""mkdir -p /data/valkey
@@ -86,6 +94,8 @@ valkey-server --dir /data/valkey --appendonly yes --port 0 --unixsocket /tmp/val
 until valkey-cli -s /tmp/valkey.sock dbsize 2>/dev/null | grep -q '^[0-9]'; do kill -0 $!; sleep 0.2; done
 """
 _MARIADB_AS_APP = 'MYSQL_PWD=$DATABASE_PASSWORD exec mariadb -S /tmp/mariadb.sock -u app app "$@"'
+# Completion of names would open every view.
+_MARIADB_AS_ROOT = 'exec mariadb -S /tmp/mariadb.sock -u "$(id -un)" --skip-auto-rehash app "$@"'
 _VALKEY_CLIENT = 'REDISCLI_AUTH=$DATABASE_PASSWORD exec valkey-cli "$@"'
 
 
@@ -125,7 +135,7 @@ ENGINES = {
         probe=("pg_isready", "-U", "postgres"),
         check=_CHECK_POSTGRES,
         client='exec psql -U app "$@"',
-        admin_client='PGDATABASE=app exec psql -U postgres "$@"',
+        admin_client=f'PGDATABASE=app PGOPTIONS="{SUPERUSER_OPTIONS} -c search_path=public" exec psql -U postgres "$@"',
         stop_signal="SIGINT",  # SIGTERM would wait until every client has disconnected
         env=(("PGDATA", "/data/postgres"), ("PGHOST", "/tmp")),
     ),
@@ -140,7 +150,7 @@ ENGINES = {
         probe=("sh", "-c", 'mariadb-admin -S /tmp/mariadb.sock -u "$(id -un)" ping'),
         check=_CHECK_MARIADB,
         client=_MARIADB_AS_APP,
-        admin_client='exec mariadb -S /tmp/mariadb.sock -u "$(id -un)" app "$@"',
+        admin_client=_MARIADB_AS_ROOT,
     ),
     "valkey": DatabaseEngine(
         title="Valkey",

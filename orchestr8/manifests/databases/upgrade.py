@@ -12,8 +12,9 @@ from orchestr8.api.storage.growth import round_size
 from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT
 from orchestr8.errors import BadRequest
 from orchestr8.manifests.application import Document
-from orchestr8.manifests.databases.engines import ENGINES, POSTGRES
+from orchestr8.manifests.databases.engines import ENGINES, POSTGRES, SUPERUSER_OPTIONS
 from orchestr8.manifests.databases.objects import VOLUME, Database, claim_volume, server_container
+from orchestr8.manifests.databases.restore import COPY_DATABASE, OBSTACLES
 from orchestr8.manifests.databases.scratch import on_node, scratch_container, scratch_pod
 
 _ENGINE = ENGINES[POSTGRES]
@@ -24,19 +25,24 @@ _KEPT_ANNOTATIONS = (
     *(AUTO_GROW, AUTO_GROW_LIMIT),
 )
 
-_HELPERS = r"""trap 'exit 1' INT TERM
-export PGUSER=postgres PGDATABASE=template1 PGCLIENTENCODING=UTF8 PGOPTIONS='-c statement_timeout=0'
-sql() { psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
-in_each_database() {
-  names=$(sql -c 'select datname from pg_database where datallowconn order by 1')
-  printf '%s\n' "$names" | while IFS= read -r name; do printf '%s\n' "$1" | PGDATABASE=$name sql; done
-}
+# for_each_database runs a command with PGDATABASE set. It cannot pass a name with a newline, which INSPECT refuses.
+_HELPERS = rf"""trap 'exit 1' INT TERM
+export PGUSER=postgres PGDATABASE=template1 PGCLIENTENCODING=UTF8 PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path='
+PGOPTIONS="$PGOPTIONS -c statement_timeout=0 -c default_transaction_read_only=off -c jit=off"
+sql() {{ psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }}
+for_each_database() {{
+  names=$(sql -h "$1" -c "select datname from pg_database where datallowconn and datname !~ '\n' order by 1")
+  shift
+  printf '%s\n' "$names" | while IFS= read -r PGDATABASE; do "$@" </dev/null; done
+}}
+run() {{ printf '%s\n' "$2" | sql -h "$1"; }}
+in_each_database() {{ for_each_database "$1" run "$@"; }}
 """
 
 # A dump omits all of these obstacles, or cannot restore them.
 INSPECT = (
     _HELPERS
-    + r"""sql <<'END'
+    + rf"""sql <<'END'
 select 'version ' || current_setting('server_version_num')::int / 10000;
 select 'size ' || sum(pg_database_size(oid)) from pg_database;
 select 'obstacle the prepared transaction ' || gid from pg_prepared_xacts;
@@ -44,8 +50,14 @@ select 'obstacle the replication slot ' || slot_name from pg_replication_slots;
 select 'obstacle the subscription ' || subname from pg_subscription;
 select 'obstacle the tablespace ' || spcname from pg_tablespace where spcname !~ '^pg_';
 select 'obstacle the closed database ' || datname from pg_database where not datallowconn and datname <> 'template0';
+select format('obstacle the database %s (rename it without line breaks)', translate(datname, E'\n\r', '??'))
+  from pg_database where datname ~ '[\n\r]';
 END
-in_each_database "select 'extension ' || extname from pg_extension"
+checks=$(cat <<'END'
+select 'extension ' || extname from pg_extension;
+{OBSTACLES}END
+)
+in_each_database "$PGHOST" "$checks"
 """
 )
 
@@ -70,11 +82,13 @@ exec postgres -h '' -k /sockets -c hba_file=/tmp/hba.conf -c max_worker_processe
 
 # The sum of the rows' hashes does not depend on their order. The columns are sorted, because a dump can reorder
 # inherited ones. The new server gets a pg_hba.conf that rejects every client, until OPEN replaces it.
+# ANALYZE evaluates index expressions as the table's owner, in a mode that cannot change roles.
 _COPY = (
     _HELPERS
+    + COPY_DATABASE
     + r"""summary=$(cat <<'END'
 set timezone = 'UTC'; set datestyle = 'ISO'; set intervalstyle = 'postgres'; set extra_float_digits = 3;
-set bytea_output = 'hex'; set search_path = '';
+set bytea_output = 'hex';
 select 'databases ' || string_agg(datname, ' ' order by datname) from pg_database;
 select 'roles ' || string_agg(rolname, ' ' order by rolname) from pg_roles where rolname !~ '^pg_';
 select format('sequence %I.%I.%I: %s', current_database(), schemaname, sequencename, last_value)
@@ -96,20 +110,20 @@ END
 mv /data/prepared /data/copying
 chmod 700 /data/copying
 options="-h '' -k /tmp -c fsync=off -c wal_level=minimal -c max_wal_senders=0 -c max_wal_size=96MB -c autovacuum=off"
-pg_ctl start -s -w -D /data/copying -l /tmp/server.log -o "$options"
+pg_ctl start -s -w -D /data/copying -l /tmp/server.log -o "$options -c max_locks_per_transaction=512"
 until pg_isready -q -h /sockets; do sleep 0.1; done
-(PGHOST=/sockets; in_each_database "$summary" >/tmp/old) &
-{ pg_dumpall -h /sockets -l template1 || touch /tmp/failed; } |
-  LC_ALL=C sed '1,/^ALTER ROLE postgres /{/^CREATE ROLE postgres;$/d;}' | sql >/dev/null
-[ ! -e /tmp/failed ]
-in_each_database "$summary" >/tmp/new
+in_each_database /sockets "$summary" >/tmp/old &
+pg_dumpall -h /sockets -l template1 --globals-only >/tmp/roles.sql
+LC_ALL=C sed '1,/^ALTER ROLE postgres /{/^CREATE ROLE postgres;$/d;}' /tmp/roles.sql | sql >/dev/null
+for_each_database /sockets copy_database
+in_each_database /tmp "$summary" >/tmp/new
 wait $!
 if [ "$(md5sum </tmp/old)" != "$(md5sum </tmp/new)" ]; then
   echo 'the copy differs from the original:' >&2
   grep -vxFf /tmp/new /tmp/old | head -n 5 >&2
   exit 1
 fi
-in_each_database analyze
+in_each_database /tmp analyze
 cp /old/postgres/postgresql.auto.conf /old/postgres/pg_ident.conf /old/postgres/pg_hba.conf /data/copying
 errors=$(sql -c "select 'pg_hba.conf: ' || error from pg_hba_file_rules where error is not null")
 [ -z "$errors" ] || { echo "$errors" >&2; exit 1; }

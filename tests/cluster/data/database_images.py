@@ -23,9 +23,17 @@ Files = dict[str, tuple[bytes, int]]
 
 _ROOT = Path(__file__).parents[3]
 _REGISTRY = container("")["image"].partition("/")[0]
-_POSTGRES_PROGRAMS = ("postgres", "initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_isready")
-_POSTGRES_MODULES = ("plpgsql.so", "dict_snowball.so", "citext.so")
-_MARIADB_PROGRAMS = ("mariadb", "mariadb-admin", "mariadb-dump", "mariadb-install-db", "my_print_defaults", "resolveip")
+_POSTGRES_PROGRAMS = ("postgres", "initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_isready")
+_POSTGRES_MODULES = ("plpgsql.so", "dict_snowball.so", "citext.so", "utf8_and_iso8859_1.so")
+_MARIADB_PROGRAMS = (
+    "mariadb",
+    "mariadb-admin",
+    "mariadb-check",
+    "mariadb-upgrade",
+    "mariadb-install-db",
+    "my_print_defaults",
+    "resolveip",
+)
 # A database's pod sets its own command, so the default one serves as an application that stores each request's query.
 _SITE = """mkdir /tmp/cgi-bin; cd /tmp; cat >cgi-bin/row <<'END'
 #!/bin/sh
