@@ -113,7 +113,7 @@ AREAS = {
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
         "cluster/ingress/test_database_upgrade.py simulation/procedures/test_volumes.py "
-        "integration/manifests/databases cluster/data/test_database_superuser.py",
+        "integration/manifests/databases cluster/data/test_superuser.py",
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",

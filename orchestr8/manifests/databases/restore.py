@@ -44,7 +44,9 @@ _OBJECTS = "\n  union all ".join(
 # A role that can become a superuser has no proxy. `objects` has the objects of the other roles, except for members of
 # extensions. A cast has no owner, so it counts as an object of its type's owner. `needs` has the privileges on schemas
 # that restoring the objects takes. A proxy gets more of them than its owner only outside the superusers' schemas.
-_WITH = rf"""with roles as (
+# The planner underestimates `objects`, and its nested loops would take quadratic time.
+_WITH = rf"""set enable_nestloop = off; set jit = off;
+with roles as (
   select oid, rolname, rolbypassrls, case when not exists
     (select from pg_roles s where rolsuper and pg_has_role(r.oid, s.oid, 'member'))
     then 'orchestr8_restore_' || oid end as proxy from pg_roles r

@@ -28,7 +28,7 @@ _KEPT_ANNOTATIONS = (
 # for_each_database runs a command with PGDATABASE set. It cannot pass a name with a newline, which INSPECT refuses.
 _HELPERS = rf"""trap 'exit 1' INT TERM
 export PGUSER=postgres PGDATABASE=template1 PGCLIENTENCODING=UTF8 PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path='
-PGOPTIONS="$PGOPTIONS -c statement_timeout=0 -c default_transaction_read_only=off -c jit=off"
+PGOPTIONS="$PGOPTIONS -c statement_timeout=0 -c default_transaction_read_only=off"
 sql() {{ psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }}
 for_each_database() {{
   names=$(sql -h "$1" -c "select datname from pg_database where datallowconn and datname !~ '\n' order by 1")
