@@ -65,7 +65,7 @@ def build_pod(node: Document, limit_ranges: Iterable[Document]) -> Document:
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
         "terminationGracePeriodSeconds": 0,
-        "activeDeadlineSeconds": limits.BUILD_SECONDS,
+        "activeDeadlineSeconds": limits.BUILD_WAIT_SECONDS + limits.BUILD_SECONDS,  # the node enforces each part
     }
     if CONFINED_FEATURE in (node["status"].get("declaredFeatures") or ()):
         spec["hostUsers"] = False

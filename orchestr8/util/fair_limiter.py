@@ -27,10 +27,6 @@ class FairLimiter:
     def is_in_use(self) -> bool:
         return bool(self._held)
 
-    @property
-    def has_waiters(self) -> bool:
-        return bool(self._queues)
-
     def resize(self, slots: int) -> None:
         self._slots = slots
         self._dispatch()

@@ -18,6 +18,8 @@ BUILD_LABEL = "orchestr8.io/build"  # on a build pod, and on a LoadedImage that 
 BUILT_PREFIX = "build-"  # of the name of such a LoadedImage
 DETAILS = "orchestr8.io/build-details"  # on such a LoadedImage: its ImageDetails as JSON
 REQUESTED_AT = "orchestr8.io/build-requested-at"  # when a command last asked for the image
+NAMESPACE_BUSY, PREVIEWS_BUSY, NODE_BUSY = "NamespaceBusy", "PreviewsBusy", "NodeBusy"  # why a build pod waits
+BUILD_WAITING, BUILD_BLOCKING = "BuildWaiting", "BuildBlocking"  # the problems that such a wait causes
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers
 SECRET_ID = r"\A[A-Za-z0-9_.][A-Za-z0-9_.-]{0,127}\Z"
 DOCKERFILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
@@ -35,6 +37,7 @@ class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``secrets`` must never be stored or logged. With ``keep_context``, an interrupted build can be requested again.
     An untrusted build must run in a user namespace, with a context that was uploaded for its ``namespace``.
+    If that is a preview, the master sets ``preview_of`` to its production namespace, whatever the client has sent.
     """
 
     pod_uid: str
@@ -47,6 +50,7 @@ class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     keep_context: bool = False
     namespace: str = ""
     is_untrusted: bool = False
+    preview_of: str = ""
 
 
 class ImageHealthCheck(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,6 +90,7 @@ class BuildEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     result: BuildResult | None = None
     has_secrets: bool = False
     image: str = ""  # with the result, if the master has created the LoadedImage
+    waits_for: str | None = None  # "" ends the wait; ``output`` repeats the text, because a released master drops it
 
 
 class HealthConfig(msgspec.Struct, frozen=True, rename="pascal"):

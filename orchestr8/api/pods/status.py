@@ -12,11 +12,12 @@ from orchestr8.api.machinery.conditions import FINISHED_PHASES
 from orchestr8.api.pods.container import ResourceRequirements
 from orchestr8.api.pods.device_claims import PodResourceClaimStatus
 
+BUILDING = "orchestr8.io/Building"  # on a build pod: False while its build waits for others, and True while it runs
 # The conditions that only a pod's node writes. It also adds PodScheduled to a pod that was created with nodeName, and
 # DisruptionTarget, with the reason EVICTED_BY_NODE, to a pod that it evicts.
 NODE_CONDITIONS = frozenset(
     {"PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready", "PodResizePending", "PodResizeInProgress"}
-)
+) | {BUILDING}
 EVICTED_BY_NODE = "TerminationByKubelet"
 
 

@@ -20,6 +20,7 @@ from orchestr8.master.app_releases.pods import loaded_on
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.builds.ownership import find_built_image, has_shared_build, mark_requested, record_image
 from orchestr8.master.builds.permission import check_image_name, check_may_build, check_untrusted_build
+from orchestr8.master.clones.record import find_production
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.rpc.methods.workers import IMAGE_BUILD
 from orchestr8.util.build_output import BuildOutput
@@ -36,7 +37,10 @@ async def build_image(session: ReleaseSession, build: PendingBuild) -> tuple[str
     if is_untrusted:
         check_image_name(app.image, namespace)
         check_untrusted_build(session.view, namespace, build.node)
-    params = msgspec.structs.replace(build.params, namespace=namespace, is_untrusted=is_untrusted)
+    production = find_production(session.view, namespace)
+    params = msgspec.structs.replace(
+        build.params, namespace=namespace, is_untrusted=is_untrusted, preview_of=production
+    )
     result = await _build_on_node(session, PendingBuild(build.node, params))
     if (running := _identical_running_image(session, result, build.node)) is not None:
         await reuse_image(session, running.spec.names[0])
@@ -98,6 +102,9 @@ async def _follow_build(session: ReleaseSession, build: PendingBuild, pod_uid: s
                 if not is_confirmed and (event.output or event.result):
                     raise OperationFailed("a master runs a release that cannot use build secrets", "orchestr8 upgrade")
                 session.run.print(BUILD_LOG, *output.add(event.output))
+                if event.waits_for is not None:
+                    step = f"waiting for {event.waits_for}" if event.waits_for else f"building on {build.node}"
+                    session.run.progress.step(step)
                 if event.error or event.result:
                     break
     except (Forbidden, NotFound) as error:

@@ -28,6 +28,7 @@ from orchestr8.master.app_releases.pods import loaded_on, ready_nodes
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.builds.ownership import usable_images
 from orchestr8.master.builds.permission import check_may_build, check_untrusted_build
+from orchestr8.master.clones.record import find_production
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
@@ -36,9 +37,10 @@ from orchestr8.master.sources.record import SourceFailure, application_remedy
 from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
 from orchestr8.master.sources.rendering import pack_commit
 from orchestr8.rpc.methods.workers import IMAGE_CONTEXT_PUT, ContextParams
-from orchestr8.util.fair_limiter import FairLimiter
+from orchestr8.util.build_queue import BuildQueue, QueueLimits
 
-_SLOTS = FairLimiter(2)  # a temporary directory may be in memory, and the master's unit has 2 GiB
+# A temporary directory may be in memory, and the master's unit has 2 GiB.
+_FETCHES = BuildQueue(QueueLimits(total=2, previews=2, previews_of_namespace=1))
 _MESSAGE_BYTES = 256 * limits.KIB
 _UPLOAD_SECONDS = 600.0
 
@@ -48,7 +50,8 @@ async def with_checkout(session: ReleaseSession, checkout: GitCheckout) -> Relea
     check_may_build(session.run.requester, session.view, session.namespace)
     try:
         session.run.progress.step("waiting for other fetches")
-        async with _SLOTS.slot(session.namespace):
+        with _FETCHES.join(session.namespace, find_production(session.view, session.namespace)) as fetch:
+            await _FETCHES.wait_for_start(fetch)
             return await _fetch_and_upload(session, checkout)
     except ServerFailure as failure:
         raise Unavailable(failure.cause) from failure

@@ -57,6 +57,12 @@ def find_copy(view: View, name: str) -> NamespaceCopy | None:
     return copy if (copy.name, copy.uid) == (name, namespace.metadata.uid) else None
 
 
+def find_production(view: View, namespace: str) -> str:
+    """Return the namespace of which this one is a preview, or ""."""
+    copy = find_copy(view, namespace)
+    return copy.source if copy is not None and copy.preview is not None else ""
+
+
 def write_step(view: View, copy: NamespaceCopy, uid: str) -> TransactionStep:
     """Return the step that stores the record. ``uid`` is for a new ConfigMap."""
     key = Key("ConfigMap", _RECORDS, CLONE_PREFIX + copy.name)

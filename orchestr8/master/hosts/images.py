@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.clones.record import find_production
 from orchestr8.master.status.problems.loaded_images import image_problem
 from orchestr8.master.volume_rules.image_backups import is_current, read_image_record
 from orchestr8.rpc.methods.workers import IMAGE_BLOB_PUT, IMAGE_BUILD, IMAGE_CONTEXT_PUT, ContextParams, PutParams
@@ -68,6 +69,7 @@ async def relay_build(
     record: Callable[[BuildResult], Awaitable[str]] | None = None,
 ) -> None:
     """Send the events of a build. ``record`` creates its image before the last event, and returns the name."""
+    params = msgspec.structs.replace(params, preview_of=find_production(deps.store.view(), params.namespace))
     try:
         async with IMAGE_BUILD.open_on(deps.sessions, node, params) as stream:
             while True:

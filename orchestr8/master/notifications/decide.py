@@ -12,10 +12,12 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from orchestr8.api.images.builds import BUILD_BLOCKING, BUILD_WAITING
 from orchestr8.master.notifications.record import NotificationRecord, ReportedProblem
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, subject_of
 
 OPEN_AFTER = dt.timedelta(seconds=30)
+_OPEN_LATER = dict.fromkeys((BUILD_WAITING, BUILD_BLOCKING), dt.timedelta(minutes=10))  # shorter waits are routine
 CLOSE_AFTER = dt.timedelta(minutes=1)
 CLOSE_FLAPPING_AFTER = dt.timedelta(hours=1)
 _FLAPS_WITHIN = dt.timedelta(hours=6)
@@ -64,7 +66,8 @@ def next_notice(
         if id_ in record.open:
             if problem.severity == FAILURE != record.open[id_].severity:
                 opened[id_] = problem
-        elif problem.since is None or abs(now - problem.since) >= OPEN_AFTER:  # a node's clock may be ahead
+        # A node's clock may be ahead.
+        elif problem.since is None or abs(now - problem.since) >= _OPEN_LATER.get(problem.reason, OPEN_AFTER):
             namespace = problem.subject.namespace
             if per_scope[bool(namespace)] >= _OPEN_MAX or (
                 namespace and per_reason[namespace, problem.reason] >= PROBLEMS_SHOWN

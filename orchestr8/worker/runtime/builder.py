@@ -51,7 +51,7 @@ from orchestr8.worker.runtime.podman_layers import (
 BUILD_CACHES = "orchestr8-build-cache"  # in Podman's storage directory
 BUILD_SCRATCH = "orchestr8-builder"  # beside it; Podman would open the worker's directory to reach a root in there
 KILLED = 137
-_CONTAINER = "o8-builder"  # a fixed name, so that two builders can never share a cache
+_CONTAINER = "o8-builder"
 _DIRTY = "interrupted"
 _CAPABILITIES = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETGID"]
 _CAPABILITIES += ["SETPCAP", "SETUID", "SYS_CHROOT"]
@@ -84,6 +84,14 @@ _ENVIRONMENT = {
 }
 
 
+def name_for(prefix: str, namespace: str) -> str:
+    """Name a namespace's builder or one of its directories. The name is fixed, so two builders never share a cache.
+
+    The namespace "" selects the only builder of an earlier release, which an upgrade may have left.
+    """
+    return f"{prefix}-{namespace}" if namespace else prefix
+
+
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class BuildJob:
     """One build.
@@ -93,6 +101,7 @@ class BuildJob:
     Dockerfile to the IDs of images in ``node_store``. ``first_user_id`` is the builder's root user on the host.
     """
 
+    namespace: str
     sandbox: Sandbox
     first_user_id: int
     workspace: Path
@@ -114,7 +123,7 @@ class BuildJob:
 
     @property
     def scratch(self) -> Path:
-        return self.node_store / BUILD_SCRATCH
+        return self.node_store / name_for(BUILD_SCRATCH, self.namespace)
 
     @property
     def root(self) -> Path:
@@ -129,7 +138,7 @@ class BuildJob:
 
 
 class PodmanBuilder:
-    """Runs one build at a time."""
+    """Runs one build of each namespace at a time."""
 
     def __init__(self, socket_path: str, client: PodmanClient, groups: PodGroups, process: ProcessLimits) -> None:
         self._socket_path = socket_path
@@ -160,7 +169,7 @@ class PodmanBuilder:
             try:
                 with trio.CancelScope(shield=True):  # Podman would finish these calls after the removal below
                     await self._client.call("POST", "/containers/create", body=body)
-                    await self._client.call("POST", f"/containers/{_CONTAINER}/start")
+                    await self._client.call("POST", f"/containers/{body['name']}/start")
                 with trio.move_on_after(limits.IMAGE_UNPACK_SECONDS):
                     await trio.lowlevel.wait_readable(output.fileno())  # a read returns EOF until the writer opens it
                 async for data in output:
@@ -169,7 +178,7 @@ class PodmanBuilder:
             finally:
                 with trio.CancelScope(shield=True):
                     try:
-                        await self.remove_container()
+                        await self.remove_container(job.namespace)
                     except (RuntimeFailed, RuntimeUnavailable) as error:
                         get_logger().warning("the builder will be removed with its pod", why=error.message)
         status = (await trio.to_thread.run_sync(read_regular_file, job.workspace, "status", 10)).strip()
@@ -181,10 +190,11 @@ class PodmanBuilder:
             raise BadRequest(failure)
         return code
 
-    async def remove_container(self) -> None:
-        """Kill and remove the builder, including one that an earlier worker process started."""
+    async def remove_container(self, namespace: str) -> None:
+        """Kill and remove a namespace's builder, including one that an earlier worker process started."""
+        name = name_for(_CONTAINER, namespace)
         with contextlib.suppress(ContainerNotFound):
-            await self._client.call("DELETE", f"/containers/{_CONTAINER}", {"force": "true", "timeout": "0"})
+            await self._client.call("DELETE", f"/containers/{name}", {"force": "true", "timeout": "0"})
 
     async def _export_image(self, image_id: str, path: Path) -> None:
         target = f"/images/{image_id}/get?format=docker-archive"
@@ -218,7 +228,8 @@ class PodmanBuilder:
             stop_signal="SIGKILL",
         )
         # Without our labels, the agent does not mistake the builder for one of the pod's containers.
-        own = {"name": _CONTAINER, "labels": {}, "rootfs": str(job.root), "unmask": ["/proc/*"]}
+        name = name_for(_CONTAINER, job.namespace)
+        own = {"name": name, "labels": {}, "rootfs": str(job.root), "unmask": ["/proc/*"]}
         own["selinux_opts"] = ["type:spc_t"]  # the confined type may neither mount layers nor use our directories
         return translate.container_body(job.sandbox, spec, self._process) | own
 

@@ -36,4 +36,5 @@ async def test_cancelled_waiter_and_holder_leave_nothing_behind(autojump_clock):
         async with trio.open_nursery() as nursery:
             for namespace in "abb":
                 nursery.start_soon(hold, limiter, namespace, 10, order)
-    assert len(order) == 1 and not limiter.is_in_use and not limiter.has_waiters
+    assert len(order) == 1 and not limiter.is_in_use
+    await hold(limiter, "c", 0, order)  # a leftover waiter would get the slot, and never free it

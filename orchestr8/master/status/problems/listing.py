@@ -6,6 +6,7 @@ import datetime as dt
 from collections.abc import Callable, Iterable
 
 from orchestr8.master.status.problems import (
+    builds,
     cluster,
     dns01,
     failed_writes,
@@ -48,6 +49,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.unserved_addresses,
     store_usage.large_namespaces,
     releases.stopped_applications,
+    builds.waiting_builds,
     failed_writes.failed_writes,
     workloads.pending_claims,
     cluster.cluster_problems,

@@ -67,6 +67,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     - ``files``: pending until the files are written, and again after a source of files or variables changes.
     - ``attached_netns``: the path of the network namespace that has the pod's address.
     - ``resize_pending``: the reason and message if the desired resources are not allocated.
+    - ``build``: in a build pod, the reason and message of its build's wait. Both are empty while the build runs.
     - ``halting``: the time of SIGKILL, set when the host shuts down.
     - ``sandbox_since``: when the sandbox was created or restarted.
 
@@ -112,6 +113,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     applied_to_pod: Mapping[str, ResourceRequirements] = {}
     resize_problems: Mapping[str, PodProblem] = {}
     resize_pending: tuple[str, str] | None = None
+    build: tuple[str, str] | None = None
     pre_stop_begun: frozenset[str] = frozenset()
     stopped_to_start: frozenset[str] = frozenset()
     sandbox_since: float = 0.0

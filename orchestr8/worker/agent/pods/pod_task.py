@@ -199,6 +199,11 @@ class PodTask:
             self._executor.record_event(self.pod, "Warning", reason, message)
             self._woken.set()
 
+    def show_build(self, state: tuple[str, str] | None) -> None:
+        """Set ``ObservedPod.build``, which appears as a condition."""
+        self._observed = msgspec.structs.replace(self._observed, build=state)
+        self._woken.set()
+
     def report_error(self, message: str) -> None:
         """Record an unexpected error as an event."""
         self._context.outbox.pod_error_reporter(self.pod)(message)

@@ -28,7 +28,7 @@ from orchestr8.api.pods.pod import (
     ResourceRequirements,
 )
 from orchestr8.api.pods.resources import qos_class
-from orchestr8.api.pods.status import EVICTED_BY_NODE, NODE_CONDITIONS
+from orchestr8.api.pods.status import BUILDING, EVICTED_BY_NODE, NODE_CONDITIONS
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_order import (
@@ -200,6 +200,8 @@ def _conditions(
         yield _condition(pod, _DISRUPTED, True, EVICTED_BY_NODE, ending.message, now)
     for type_, why, text in _resize_conditions(pod, observed):
         yield _condition(pod, type_, True, why, text, now)
+    if observed.build is not None:
+        yield _condition(pod, BUILDING, not observed.build[0], *observed.build, now)
     yield from (condition for condition in pod.status.conditions if condition.type not in own_types)
 
 

@@ -7,11 +7,15 @@ import dataclasses
 import pytest
 import trio
 
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.errors import Forbidden
+from orchestr8.manifests.clone import CLONE_OF
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, StreamResponse
+from orchestr8.master.clones.record import NamespaceCopy, PreviewOf, write_step
+from orchestr8.store.command import Txn
 from tests.support.apiserver.fakes import FakeWorker
 from tests.support.apiserver.local_api import Api
 
@@ -81,3 +85,17 @@ async def test_build_through_a_released_master_asks_for_an_upgrade(api: Api) -> 
     send, receive = trio.open_memory_channel[bytes](1)
     await response.run(send.send)
     assert b"orchestr8 upgrade" in receive.receive_nowait()
+
+
+@pytest.mark.parametrize(("namespace", "production"), [("branch", "shop"), ("annotated", "")])
+async def test_only_the_leaders_record_decides_whether_a_build_is_a_preview(api: Api, namespace, production) -> None:
+    worker, now = of_worker(api), api.deps.clock.now()
+    api.store.put(Namespace(metadata=ObjectMeta(name="branch", uid="b")))
+    api.store.put(Namespace(metadata=ObjectMeta(name="annotated", uid="a", annotations={CLONE_OF: "shop"})))
+    copy = NamespaceCopy(
+        name="branch", uid="b", source="shop", operation="", created_at=now, preview=PreviewOf("a", "b")
+    )
+    step = write_step(api.store.view(), copy, "record")
+    api.store.commit(Txn(request_id="copy", compares=step.compares, writes=step.writes))
+    await api.call("POST", BUILDS, {**BUILD, "namespace": namespace, "previewOf": "bank"})
+    assert [params["previewOf"] for *_, params in worker.opened] == [production]

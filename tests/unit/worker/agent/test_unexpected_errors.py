@@ -144,7 +144,7 @@ async def test_failed_build_tells_its_client_and_frees_the_node(
     autojump_clock, monkeypatch, unexpected_errors, tmp_path
 ):
     async def build(service, request, task, stream):
-        files.workspace.mkdir(parents=True)  # fails unless the previous build was cleaned up
+        files.workspace("default").mkdir(parents=True)  # fails unless the previous build was cleaned up
         if "bad" in request.dockerfile:
             raise RecursionError
         raise BadRequest("the next build has run")

@@ -5,7 +5,9 @@ from __future__ import annotations
 import codecs
 import contextlib
 import dataclasses
+import datetime as dt
 import itertools
+import os
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -24,11 +26,12 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream, TypedStream
 from orchestr8.rpc.methods.workers import IMAGE_BUILD, IMAGE_CONTEXT_PUT, BlobProgress, ContextParams
 from orchestr8.rpc.service import RpcService
-from orchestr8.util.fair_limiter import FairLimiter
+from orchestr8.util.build_queue import BuildQueue, QueuedBuild, QueueLimits
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.loaded_blobs import receive_blob
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.node.builds.files import BuildFiles
+from orchestr8.worker.agent.node.builds.waiting import CONDITION_REASONS, describe_wait
 from orchestr8.worker.agent.pods.container_spec import container_limits
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF, first_user_id
@@ -37,6 +40,8 @@ from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
 from orchestr8.worker.runtime.podman_layers import image_layer_digests
 
 _POLL_SECONDS = 0.02
+_QUEUE_POLL_SECONDS = 1.0
+_QUEUE_LIMITS = QueueLimits(limits.BUILDS_AT_ONCE, limits.PREVIEW_BUILDS_AT_ONCE, limits.SIBLING_PREVIEW_BUILDS_AT_ONCE)
 _PRUNE_SECONDS = 3600.0
 _MEASURE_SECONDS = 2.0
 _MEASURE_SHARE = 10  # measuring a large cache takes at most this fraction of the time
@@ -51,7 +56,7 @@ class BuildTools:
 
 
 class BuildService:
-    """Runs this node's builds one at a time, and namespaces take turns.
+    """Runs this node's builds in the order of a BuildQueue.
 
     ``keep_blob`` protects a blob until its LoadedImage exists.
     """
@@ -69,8 +74,9 @@ class BuildService:
         self._images = images
         self._tasks = tasks
         self._keep_blob = keep_blob
-        self._turns = FairLimiter(1)
-        self._running = trio.CancelScope()
+        self._queue = BuildQueue(_QUEUE_LIMITS, limits.BUILD_HEAD_START_SECONDS)
+        self._running: dict[str, trio.CancelScope] = {}  # by namespace
+        self._cleaning = trio.Lock()  # no build starts while the files of idle namespaces are removed
         self._contexts: list[str] = []  # of running and waiting builds, which may share one
         self.service = RpcService(IMAGE_BUILD.streamed_by(self._serve), IMAGE_CONTEXT_PUT.streamed_by(self._receive))
 
@@ -80,21 +86,31 @@ class BuildService:
             await trio.sleep(_PRUNE_SECONDS)
 
     async def free_disk(self) -> int:
-        """Stop the running build and remove all caches. Return the bytes freed."""
-        self._running.cancel()
-        # Eviction must not wait behind a queued build. It calls again while the disk is full.
-        return 0 if self._turns.has_waiters else await self._prune(0)
+        """Stop the running builds and remove all caches. Return the bytes freed."""
+        stopped = list(self._running.values())
+        for each in stopped:
+            each.cancel()
+        with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
+            while any(each in stopped for each in self._running.values()):  # noqa: ASYNC110
+                await trio.sleep(_POLL_SECONDS)
+        return await self._prune(0)  # a queued build may have started, but eviction calls again while the disk is full
 
     async def _prune(self, keep_bytes: int) -> int:
-        async with self._turns.slot(""):
+        async with self._cleaning:
+            building = set(self._running)
             try:
-                if await trio.Path(self._files.workspace).exists():  # the worker was killed during a build
-                    await self._builder.remove_container()
+                for namespace in await trio.to_thread.run_sync(self._files.list_workspaces) - building:
+                    await self._remove_leftovers(namespace)
                 await trio.to_thread.run_sync(self._files.contexts.remove_abandoned, self._contexts)
-                return await trio.to_thread.run_sync(self._files.prune, keep_bytes)
+                return await trio.to_thread.run_sync(self._files.prune, keep_bytes, building)
             except (OSError, Orchestr8Error) as error:
                 get_logger().warning("failed to prune the build caches", why=str(error))
                 return 0
+
+    async def _remove_leftovers(self, namespace: str) -> None:
+        """Remove a builder and its workspace after the worker was killed during a build."""
+        await self._builder.remove_container(namespace)
+        await trio.to_thread.run_sync(self._files.remove_workspace, namespace)
 
     async def _receive(self, request: ContextParams, stream: TypedStream[BlobProgress, bytes]) -> None:
         if not request.offset:
@@ -137,19 +153,60 @@ class BuildService:
         task = await self._wait_for_pod(request.pod_uid)
         if request.is_untrusted and task.pod.spec.host_users is not False:
             raise BadRequest("a build pod needs a user namespace: set hostUsers to false")
-        if self._turns.is_in_use:
-            await stream.send(BuildEvent(output="Waiting for another build on this node\n"))
+        namespace = task.pod.metadata.namespace
+        if self._queue.count_waiting(namespace) >= limits.BUILDS_WAITING:
+            raise Unavailable(f"{limits.BUILDS_WAITING} builds of this namespace already wait there: try again later")
+        with self._queue.join(namespace, request.preview_of, task.pod.metadata.name) as queued:
+            try:
+                if not queued.has_started:
+                    await self._wait_in_queue(queued, request, task, stream)
+                task.show_build(("", ""))
+                return await self._build_within_deadline(request, task, stream)
+            finally:
+                task.show_build(None)
+
+    async def _wait_in_queue(
+        self, queued: QueuedBuild, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]
+    ) -> None:
+        """Wait for the build's turn, and keep its client and its pod's status up to date."""
+        context, shown = await self._find_context(request, queued.namespace), None
+        while not queued.has_started:
+            if task.is_terminating or task.status.has_finished:
+                raise Unavailable(f"the build pod was stopped: {task.status.message or 'it was deleted'}")
+            if trio.current_time() - queued.queued_at >= limits.BUILD_WAIT_SECONDS:
+                raise Unavailable(f"it waited {limits.BUILD_WAIT_SECONDS} s for other builds: see `orchestr8 status`")
+            if (found := self._queue.find_blockers(queued)) != shown:
+                reason, blockers = shown = found
+                age = dt.timedelta(seconds=trio.current_time() - blockers[0].started_at)
+                text = describe_wait(reason, blockers, self._context.clock.now() - age)
+                task.show_build((CONDITION_REASONS[reason], f"waiting for {text}"))
+                await stream.send(BuildEvent(output=f"Waiting for {text}\n", waits_for=text))
+            await trio.to_thread.run_sync(os.utime, context)  # uploads expire after an hour
+            with trio.move_on_after(_QUEUE_POLL_SECONDS):
+                await self._queue.wait_for_start(queued)
+        await stream.send(BuildEvent(waits_for=""))
+
+    async def _build_within_deadline(
+        self, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]
+    ) -> BuildResult:
+        namespace, scope = task.pod.metadata.namespace, trio.CancelScope()
         seconds = min(task.pod.spec.active_deadline_seconds or limits.BUILD_SECONDS, limits.BUILD_SECONDS)
-        with trio.move_on_after(seconds):
-            async with self._turns.slot(task.pod.metadata.namespace):
-                try:
-                    with trio.CancelScope() as self._running:
-                        return await self._build(request, task, stream)
-                    raise Unavailable(f"the node is running out of disk space: free some, or {LOCAL_HINT}")
-                finally:
-                    with trio.CancelScope(shield=True):
-                        await trio.to_thread.run_sync(self._files.remove_workspace)
-        raise Unavailable(f"it exceeded its deadline of {seconds} s: {LOCAL_HINT}")
+        async with self._cleaning:
+            if await trio.Path(self._files.workspace("")).exists():  # an earlier release's builder may use any cache
+                await self._remove_leftovers("")
+            self._running[namespace] = scope
+        try:
+            with trio.move_on_after(seconds):
+                with scope:
+                    return await self._build(request, task, stream)
+                raise Unavailable(f"the node is running out of disk space: free some, or {LOCAL_HINT}")
+            raise Unavailable(f"it exceeded its deadline of {seconds} s: {LOCAL_HINT}")
+        finally:
+            try:
+                with trio.CancelScope(shield=True):
+                    await trio.to_thread.run_sync(self._files.remove_workspace, namespace)
+            finally:
+                del self._running[namespace]
 
     async def _wait_for_pod(self, uid: str) -> PodTask:
         """Wait until the build pod is running, at which point its network and network policies are in place."""
@@ -181,7 +238,7 @@ class BuildService:
             local_name(each): await self._ensure_base(each.exact, pod, request.no_cache, stream)
             for each in dockerfile.base_images()
         }
-        await self._builder.remove_container()
+        await self._builder.remove_container(pod.metadata.namespace)
         namespace, assignments = pod.metadata.namespace, self._context.assignments()
         loaded = assignments.loaded_images()
         usable = {blob.digest for each in loaded if each.is_usable_in(namespace) for blob in each.spec.blobs[2:]}
@@ -190,15 +247,16 @@ class BuildService:
         name = f"{namespace}_{assignments.namespace_uid(namespace)}" if pod.spec.host_users is False else namespace
         cache = await trio.to_thread.run_sync(self._files.open_cache, image_directory, name)
         context = await self._find_context(request, namespace)
-        workspace = await trio.to_thread.run_sync(self._files.prepare, image_directory, context, usable)
+        workspace = await trio.to_thread.run_sync(self._files.prepare, namespace, image_directory, context, usable)
         observed = task.observed
         if observed.sandbox is None or task.is_terminating or RESOLV_CONF not in observed.paths:
             raise Unavailable("the build pod was stopped: run the command again")
         job = BuildJob(
+            namespace=namespace,
             sandbox=observed.sandbox,
             first_user_id=first_user_id(pod, observed.ips),
             workspace=workspace,
-            layers=self._files.layers,
+            layers=self._files.layers(namespace),
             cache=cache,
             node_store=Path(image_directory),
             dockerfile=dockerfile,

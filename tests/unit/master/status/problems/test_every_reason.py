@@ -18,7 +18,7 @@ DOCTOR_ONLY = ("doctor/", "cli/")
 FROM_ELSEWHERE = """
     UpgradePaused UpgradeStopped DiskPressure MemoryPressure PIDPressure EncryptionImpossible NetworkNotPrepared
     ChangingOver FailedMount FailedCreatePodSandBox VolumeNotReady SlowDisk ClockSkew PortClosed LargePacketsLost
-    NoForwarding RuntimeNotReady
+    NoForwarding RuntimeNotReady BuildWaiting BuildBlocking
 """
 # Phases, conditions and other capitalised words that the same modules compare with.
 NOT_REASONS = """
@@ -51,7 +51,7 @@ NO_COMMAND = {
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
         LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
-        VolumeRebuilding ImageRestoring""",
+        VolumeRebuilding ImageRestoring BuildWaiting BuildBlocking""",
 }
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {

@@ -65,25 +65,42 @@ async def test_uploads_are_bounded_for_each_namespace_and_expire(tmp_path: Path)
 
 
 def test_leftover_secrets_are_removed_without_following_links(tmp_path: Path) -> None:
-    files = BuildFiles(tmp_path / "state")
-    files.workspace.mkdir(parents=True)
+    files = BuildFiles(tmp_path)
     containers = files.open_cache(str(tmp_path), "shop") / "store/overlay-containers"
     for container in (containers / "real", tmp_path / "outside"):
         (container / "userdata/secrets").mkdir(parents=True)
     (containers / "link").symlink_to(tmp_path / "outside")
-    files.remove_workspace()
+    files.remove_workspace("shop")
     assert not (containers / "real/userdata/secrets").exists() and (tmp_path / "outside/userdata/secrets").exists()
 
 
 def test_stale_and_least_recently_used_caches_are_removed(tmp_path: Path) -> None:
-    files = BuildFiles(tmp_path / "state")
-    files.workspace.mkdir(parents=True)
+    files = BuildFiles(tmp_path)
     for name, days in {"new": 0, "older": 1, "stale": 15}.items():
         cache = files.open_cache(str(tmp_path), name)
         (cache / "layer").write_bytes(os.urandom(100_000))
         os.utime(cache, (0, time.time() - days * 86_400))
     for keep_bytes, kept in ((10**9, {"new", "older"}), (150_000, {"new"})):
-        assert files.prune(keep_bytes) >= 100_000
+        assert files.prune(keep_bytes, ()) >= 100_000
         assert {each.name for each in cache.parent.iterdir()} == kept
     files.remove_caches()
     assert not cache.parent.exists()
+
+
+def test_cleanup_leaves_the_files_of_a_running_build_alone(tmp_path: Path) -> None:
+    def list_files(namespace: str) -> set[Path]:
+        return {each for each in tmp_path.rglob("*") if namespace in str(each.relative_to(tmp_path))}
+
+    files, archive = BuildFiles(tmp_path), tmp_path / "archive"
+    tarfile.open(archive, "w:gz").close()
+    for namespace in ("shop", "shop-next"):
+        cache = files.open_cache(str(tmp_path), f"{namespace}_uid")
+        (cache / "store/overlay-containers/step/userdata/secrets").mkdir(parents=True)
+        files.prepare(namespace, str(tmp_path), archive, ())
+    running = list_files("shop-next")
+    assert files.list_workspaces() == {"shop", "shop-next"}
+    files.remove_workspace("shop")
+    files.prune(0, {"shop-next"})
+    assert list_files("shop") == running and files.list_workspaces() == {"shop-next"}
+    files.remove_caches()
+    assert not list(tmp_path.glob("orchestr8-*"))
