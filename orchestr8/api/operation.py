@@ -7,12 +7,12 @@ built-in group orchestr8.io, which is why the kind has a group of its own.
 from __future__ import annotations
 
 import datetime as dt
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 import msgspec
 
 from orchestr8.api.custom.object import CustomObject, with_content
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import Object, ObjectMeta
 
 T = TypeVar("T")
 GROUP, PLURAL = "ops.orchestr8.io", "operations"
@@ -26,6 +26,11 @@ BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollbac
 DATABASE_UPGRADE = "DatabaseUpgrade"
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
+NEEDS, STOPS, CHANGES = "needs", "stops", "changes"  # the access of a Use
+CLAIM = "PersistentVolumeClaim"
+NODE, CLUSTER = CLUSTER_KINDS = "Node", "Cluster"  # the other kinds of a Use are in the operation's namespace
+# "spec" is any change to a workload's spec except its replicas. "stop" and "start" scale it to and from zero.
+Edit = Literal["spec", "stop", "start", "delete", "cordon"]
 
 
 class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
@@ -104,10 +109,26 @@ class OutputLine(msgspec.Struct, frozen=True, array_like=True):
     text: str
 
 
+class Use(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """Something that an operation needs, stops the pods of, or changes.
+
+    Operations share it if they all need it, or all stop its pods. Admission refuses the edits in ``forbids``. With
+    ``must_be_ready``, the operation lets a starting Deployment become ready first.
+    """
+
+    kind: str
+    name: str
+    access: str
+    forbids: tuple[str, ...] = ()
+    must_be_ready: bool = False
+
+
 class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """``committed`` is set once the operation may have changed data, and ``state`` is what it then needs to resume.
 
     ``revision`` is the store's revision at the last write, which reveals a later restore of the cluster's state.
+    ``arrival`` is the revision at the request, which orders the operations that wait. ``uses`` is set while the
+    operation holds what it has declared (master/operations/arbiter.py).
     ``stops_target`` is set if a release scales its Deployment to zero for the release command.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` tells later revocations of the requester from earlier ones. It is not part of
@@ -131,6 +152,8 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     state: Any = None
     stops_target: bool = False
     change_cause: str = ""
+    arrival: int = 0
+    uses: tuple[Use, ...] | None = None
     revision: int = 0
     seal: str = ""
 
@@ -176,6 +199,10 @@ class Operation(msgspec.Struct, frozen=True):
     def with_status(self, **changes: Any) -> Operation:
         status = msgspec.json.decode(msgspec.json.encode(msgspec.structs.replace(self.status, **changes)))
         return Operation.of(with_content(self.obj, status=status))
+
+
+def is_owned_by_operation(obj: Object) -> bool:
+    return any(each.api_version == API_VERSION for each in obj.metadata.owner_references)
 
 
 def operation_command(verb: str, name: str, namespace: str) -> str:

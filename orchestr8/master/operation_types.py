@@ -3,30 +3,21 @@
 from __future__ import annotations
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import DATABASE_UPGRADE, RELEASE, Operation
+from orchestr8.api.operation import DATABASE_UPGRADE, RELEASE
 from orchestr8.master.app_releases.release import perform_release
 from orchestr8.master.app_releases.undo import undo_release
 from orchestr8.master.clones.operation import perform_clone, undo_clone
 from orchestr8.master.clones.request import CLONE
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade
 from orchestr8.master.drain.operation import perform_drain, undo_drain
+from orchestr8.master.operations.declarations import declare_clone, declare_drain, declare_release, declare_upgrade
 from orchestr8.master.operations.requested import OperationType
 from orchestr8.master.storage.jobs import STORAGE_OPERATIONS
 
-
-def _drain_subject(operation: Operation) -> str:
-    """Only one host of the cluster reboots at a time. Other drains do not exclude each other, as in kubectl."""
-    return "the cluster" if operation.spec.parameters.get("reboot") else operation.name
-
-
-def _database_volume(operation: Operation) -> str:
-    return f'the volume of "{operation.spec.parameters.get("claim")}"'  # the same words as for a restore or move
-
-
 OPERATION_TYPES = {
     **STORAGE_OPERATIONS,
-    RELEASE: OperationType(perform_release, lambda operation: operation.spec.target, undo_release, queues=True),
-    DRAIN: OperationType(perform_drain, _drain_subject, undo_drain),
-    DATABASE_UPGRADE: OperationType(perform_upgrade, _database_volume, undo_upgrade),
-    CLONE: OperationType(perform_clone, lambda operation: operation.spec.target, undo_clone),
+    RELEASE: OperationType(perform_release, declare_release, undo_release),
+    DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),
+    DATABASE_UPGRADE: OperationType(perform_upgrade, declare_upgrade, undo_upgrade),
+    CLONE: OperationType(perform_clone, declare_clone, undo_clone),
 }

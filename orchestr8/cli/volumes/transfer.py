@@ -89,8 +89,9 @@ def restore(
         echo(f"note: {plan['note']}", err=True)
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
+    node = node if plan.get("isMoving") else plan["node"]  # the present node would undo the move
     with waiting_for_pods(cluster, claim, wait_seconds):
-        done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": plan["node"]}, "restored")
+        done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": node}, "restored")
         echo(f"restored {claim} on {done['node']} from {described}")
         if done.get("hasSnapshots"):
             echo(f"note: {_PREVIOUS_DATA_NOTE}", err=True)

@@ -32,7 +32,8 @@ from orchestr8.master.access.owners import account_uid
 from orchestr8.store.view import View
 
 UNFINISHED_MAX = 20  # in each namespace
-ACTING_RELEASE = "orchestr8.io/release"  # in ``Identity.extra``: the release that sends a request for its requester
+ACTING_OPERATION = "orchestr8.io/operation"  # in ``Identity.extra``: the operation that sends a request for its user
+ACTING_RELEASE = "orchestr8.io/release"  # the same for a release
 ACTING_UNDO = "orchestr8.io/undo"  # the same for an operation that puts objects back as they were
 _WAITING = "waiting for the leader; one of an earlier release does not run operations"
 
@@ -82,6 +83,7 @@ def requested_by(view: View, operation: Operation, identity: Identity) -> Operat
         message=_WAITING,
         requester=requester,
         credential_issued_after=identity.issued_after,
+        arrival=view.revision,
         revision=view.revision,
     )
     return sealed(view, first)

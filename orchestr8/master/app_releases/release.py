@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from orchestr8.api.images.builds import ImageDetails
-from orchestr8.api.operation import BAD_OPTION, NOTE, RESULT, ROLLBACK
+from orchestr8.api.operation import BAD_OPTION, NOTE, RESULT
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound, Orchestr8Error
 from orchestr8.manifests.app_release import (
@@ -30,7 +30,6 @@ from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
 from orchestr8.manifests.application_followers import updated_follower
 from orchestr8.manifests.application_update import ingress_hosts, main_container, object_names, writable_volumes
 from orchestr8.manifests.application_variables import new_secrets
-from orchestr8.master.access.operation_requests import deployment_operations
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases import command, followers, rollout
 from orchestr8.master.app_releases.build import build_image
@@ -124,8 +123,6 @@ class _Release:
         else:
             before = await session.find("Deployment", self._name)
             self._image_facts = await find_image_facts(session, self._request.application, before)
-        while rollbacks := deployment_operations(session.view, ROLLBACK, session.namespace, self._name):
-            await session.pause(f"waiting for operation {rollbacks[0].name}")
         live = await self._read()
         objects, before = await self._plan(live), live.get("Deployment")
         checked = [each if each == live.get(each["kind"]) else await self._validate(each) for each in objects]

@@ -65,7 +65,8 @@ async def perform_clone(run: OperationRun) -> None:
     session = CloneSession(run)
     check_may_clone(session.view, run.requester, session.source, session.copy)
     check_nodes(session.view)
-    await _wait_for_quiet(session)
+    if run.is_committed:
+        await _wait_for_quiet(session)
     if session.parameters.from_backup and not run.is_committed:
         await _wait_for_first_backups(session)
     documents, options = await session.read_source(), _options(session)
@@ -115,7 +116,7 @@ def _options(session: CloneSession) -> clone.CloneOptions:
 
 
 async def _wait_for_quiet(session: CloneSession) -> None:
-    """During a release or an upgrade, production may be scaled to zero or half migrated."""
+    """A resumed clone may have let go of its source, which a release or an upgrade may have scaled to zero since."""
     deadline = trio.current_time() + _QUIET_SECONDS
     while busy := [
         each.name

@@ -10,8 +10,10 @@ from typing import Any, NamedTuple
 from orchestr8.api.cluster.drain import DrainRules, PodSelection, select_pods
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import ObjectMeta, controller_of
+from orchestr8.api.operation import is_owned_by_operation
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
@@ -148,7 +150,11 @@ def select_node_pods(view: View, name: str, rules: DrainRules, now: dt.datetime)
     def has_daemon_set(namespace: str, owner: str) -> bool:
         return view.stored("DaemonSet", namespace, owner) is not None
 
-    return select_pods(name, map(codec.to_builtins, view.pods_on(name)), rules, now, has_daemon_set)
+    def is_awaited(pod: Pod) -> bool:  # the drain waits until it has ended
+        return BUILD_LABEL in pod.metadata.labels or is_owned_by_operation(pod)
+
+    pods = (codec.to_builtins(each) for each in view.pods_on(name) if not is_awaited(each))
+    return select_pods(name, pods, rules, now, has_daemon_set)
 
 
 def awaited_volumes(view: View, name: str, rebooted: Collection[str]) -> list[ReplicatedVolume]:

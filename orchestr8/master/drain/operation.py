@@ -33,10 +33,30 @@ async def perform_drain(run: OperationRun) -> None:
             await _check_later_nodes(session)
             follow = operation_command("follow", run.operation.name, run.operation.namespace)
             run.print(NOTE, f"The cluster continues if this terminal is lost. To follow it again: {follow}")
+        if not await _wait_for_operations(session):
+            run.print(NOTE, "no host was rebooted, because the maintenance window has closed")
+            await run.succeed({"rebooted": ()})
+            return
         await run.commit(session.state, lambda view: None)
     run.check_cancelled()
     await (_reboot_nodes if session.options.reboot else _drain_nodes)(session)
     await run.succeed({"rebooted": session.state.rebooted})
+
+
+async def _wait_for_operations(session: DrainSession) -> bool:
+    """Wait for the operations, builds and release commands that use the nodes. Return False if the window closes.
+
+    Before its cordon, a window's drain disturbs nothing, so it may wait for as long as the window is open.
+    """
+    is_patient = session.options.window is not None and session.state.stage == "Starting"
+    session.start_timeout(0 if is_patient else session.options.timeout_seconds)
+    while step := await session.run.try_acquire():
+        if is_patient and window.open_since(session.view, session.deps.clock.now()) is None:
+            return False
+        if session.is_overdue:
+            raise OperationFailed(f"timed out {step}", "run the command again, or raise --timeout", TIMED_OUT)
+        await session.pause(step)
+    return True
 
 
 async def _check_later_nodes(session: DrainSession) -> None:
@@ -73,6 +93,8 @@ async def _reboot_nodes(session: DrainSession) -> None:
     """Drain and reboot one host at a time, and stop at the first failure."""
     for name in session.options.nodes[session.state.position :]:
         rebooted = session.state.rebooted
+        if session.state.stage == "Starting":
+            await _wait_for_operations(session)  # if the window closes meanwhile, the host is skipped below
         if await is_master_turn(session, name):
             rebooted += (name,) if await reboot_master(session, name) else ()
         elif session.state.stage != "Starting" or await _begin_reboot(session, name):
@@ -139,7 +161,7 @@ async def _cordon(session: DrainSession, name: str) -> None:
 
 
 async def _drain(session: DrainSession, name: str) -> None:
-    session.start_timeout(session.options.timeout_seconds)
+    await _wait_for_operations(session)  # a pod of one may have been scheduled just before the cordon
     if not session.options.ignore_replication and not _may_list_volumes(session):
         session.run.print(WARNING, "not checking for replicated volumes, because you may not list persistentvolumes")
     await _wait_for_copies(session, name)

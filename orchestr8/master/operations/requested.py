@@ -11,14 +11,16 @@ never runs again over data that pods have written since.
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, nullcontext, suppress
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, NamedTuple, NoReturn, TypeVar
+from weakref import WeakKeyDictionary
 
 import msgspec
 import trio
 
+from orchestr8.api.cluster.drain import DRAIN
 from orchestr8.api.operation import (
     BUILD_LOG,
     CANCELLED,
@@ -32,8 +34,10 @@ from orchestr8.api.operation import (
     WORK_FAILED,
     Operation,
     OperationFailure,
+    Use,
     operation_command,
 )
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.error_boundary import raising
 from orchestr8.errors import (
     Conflict,
@@ -51,10 +55,20 @@ from orchestr8.master.access.lost_requesters import (
     is_cancelled,
     is_requester_revoked,
 )
-from orchestr8.master.access.operation_requests import ACTING_UNDO, is_sealed, unfinished_requests
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.access.operation_requests import (
+    ACTING_OPERATION,
+    ACTING_UNDO,
+    is_sealed,
+    operation_permission,
+    unfinished_requests,
+)
+from orchestr8.master.apiserver.authorization import is_allowed
+from orchestr8.master.apiserver.deps import ApiDeps, ApiStore
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.operations.arbiter import BUILD, POLL_SECONDS, Arbiter, is_holder
+from orchestr8.master.operations.conflicts import Blocker
+from orchestr8.master.operations.declarations import pods_of
 from orchestr8.master.operations.objects import find_operation, predates_restore, progress_fields, status_step
 from orchestr8.master.operations.output import with_lines
 from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
@@ -74,7 +88,7 @@ _STEP_SECONDS, _BYTES_SECONDS = 1.0, 3.0
 _RETRIES, _RETRIES_ONCE_COMMITTED = 6, 9  # about a minute, and two and a half minutes
 _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
-_QUEUE_POLL_SECONDS = 0.2
+_READY_SECONDS = 120.0
 _TASK = "an operation"
 _UNDO_USER = Identity("system:operation-undo", (ADMINS, "system:authenticated"))
 
@@ -93,26 +107,30 @@ class OperationType(NamedTuple):
     ``perform`` checks the requester's permissions, does or resumes the work, and calls ``succeed``. After a failure,
     ``undo`` runs if the operation has committed, and returns a sentence about the state that it leaves. It may call
     ``succeed`` instead. ``release`` returns the step that frees whatever the operation still holds, without touching
-    data. Only one operation of a namespace runs for each ``subject``. Another one fails, or waits if its type
-    ``queues``.
+    data.
+
+    ``declare`` returns what the operation uses (declarations.py). The runner waits for that before ``perform``, unless
+    the type ``is_cluster_wide``. Such a type calls ``try_acquire`` itself, and takes no turn of its namespace.
     """
 
     perform: Callable[[OperationRun], Awaitable[None]]
-    subject: Callable[[Operation], str]
+    declare: Callable[[View, Operation], Iterable[Use]]
     undo: Callable[[OperationRun], Awaitable[str]] | None = None
     release: Callable[[View, Operation], TransactionStep | None] = lambda view, operation: None
-    queues: bool = False
+    is_cluster_wide: bool = False
 
 
 def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
     """Return the source whose jobs are the unfinished Operations of users."""
 
+    arbiters = WeakKeyDictionary[ApiStore, Arbiter]()  # each leadership term has its own store
+
     def jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
-        view = deps.store.view()
+        view, arbiter = deps.store.view(), arbiters.setdefault(deps.store, Arbiter(types))
         for each in unfinished_requests(view):
             # A new key interrupts the present attempt, unless that has committed.
             key = each.obj.metadata.uid, is_cancelled(view, each), predates_restore(view, each.status.revision)
-            yield LeaderJob(key, partial(_advance, deps, types, each), each.namespace)
+            yield LeaderJob(key, partial(_advance, deps, types, arbiter, each), each.namespace)
 
     return JobSource(_TASK, jobs, (STORED_KIND, "ServiceAccount"))
 
@@ -120,13 +138,15 @@ def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
 class OperationRun:
     """One attempt at an operation. Clear ``may_retry`` during work that must not be repeated after a failure."""
 
-    def __init__(self, deps: ApiDeps, operation: Operation, job: StartedJob) -> None:
+    def __init__(self, deps: ApiDeps, operation: Operation, job: StartedJob, arbiter: Arbiter) -> None:
         self.deps = deps
         self.operation = operation
         self.progress = job.progress
         self.may_retry = True
         self.is_resumed = operation.status.phase != PENDING
         self._job = job
+        self._arbiter = arbiter
+        self._awaited_uid = ""
         self._writing = trio.Lock()
         self._output = operation.status.output
 
@@ -139,10 +159,11 @@ class OperationRun:
         """
         stored, issued_after = self.operation.status.requester, credential_issued_after(self.operation)
         user = Identity(stored.user, stored.groups, stored.uid, issued_after=issued_after)
-        if self.operation.status.phase != UNDOING:
-            return user
-        user = _UNDO_USER if is_requester_revoked(self.deps.store.view(), self.operation) else user
-        return msgspec.structs.replace(user, extra={ACTING_UNDO: (self.operation.name,)})
+        extra = {ACTING_OPERATION: (self.operation.name,)}
+        if self.operation.status.phase == UNDOING:
+            user = _UNDO_USER if is_requester_revoked(self.deps.store.view(), self.operation) else user
+            extra[ACTING_UNDO] = (self.operation.name,)
+        return msgspec.structs.replace(user, extra=extra)
 
     @property
     def is_committed(self) -> bool:
@@ -169,6 +190,18 @@ class OperationRun:
         if is_cancelled(view, current := self._current(view)):
             raise _cancellation(view, current)
 
+    async def try_acquire(self) -> str:
+        """Take all that the operation declares and return "", or else tell the user and return what it waits for."""
+        blocker = await self._arbiter.try_grant(self.deps.store, self.operation, lambda uses: self.write(uses=uses))
+        if blocker is None:
+            return ""
+        subject, advice = _describe_blocker(self, blocker)
+        if blocker.demand.meta.uid != self._awaited_uid:
+            self._awaited_uid, use = blocker.demand.meta.uid, blocker.use
+            self.print(NOTE, f"Waiting for {subject}, because of {use.kind.lower()}/{use.name}.{advice}")
+        self.progress.step(step := f"waiting for {subject}")
+        return step
+
     async def commit(self, state: object, step: Step) -> None:
         """Store what is needed to resume, together with ``step``. Call this before any data changes."""
 
@@ -188,7 +221,7 @@ class OperationRun:
 
     async def finish(self, effect: Step, /, **fields: Any) -> None:
         self._job.must_finish = True
-        await self.write(effect, **fields, state=None, step="", progress="")
+        await self.write(effect, **fields, state=None, uses=None, step="", progress="")
         spec, status = self.operation.spec, self.operation.status
         message = f"{spec.type} of {spec.target}: {status.message or status.phase.lower()}"
         kind = "Warning" if status.phase == FAILED else "Normal"
@@ -198,8 +231,13 @@ class OperationRun:
         """Change the status, in one transaction with ``effect``. Raises Conflict if the operation has ended."""
 
         def change_status(view: View) -> TransactionStep:
-            return status_step(view, self._current(view), self.deps.clock.now(), **fields)
+            current = self._current(view)
+            changed = current.with_status(**fields)
+            if follows_declaration and is_holder(changed):
+                fields["uses"] = self._arbiter.stored_uses(view, changed)
+            return status_step(view, current, self.deps.clock.now(), **fields)
 
+        follows_declaration = "uses" not in fields
         async with self._writing:
             fields["output"] = self._output
             fields.setdefault("step", self.progress.line.get("step", ""))
@@ -224,13 +262,26 @@ class OperationRun:
         return current
 
 
+def _describe_blocker(run: OperationRun, blocker: Blocker) -> tuple[str, str]:
+    """Return its name, unless that would reveal another namespace's names, and a sentence on how to end the wait."""
+    type_, namespace, name = blocker.demand.type, blocker.demand.meta.namespace, blocker.demand.meta.name
+    if type_ == BUILD:  # only a drain waits for one, and its requester may list all pods
+        return f"the build in pod {namespace}/{name}", f" To stop it: orchestr8 delete pod {name} -n {namespace}"
+    permission = operation_permission("get", namespace, name)
+    if namespace == run.operation.namespace or is_allowed(run.requester, permission, run.deps.store.view()):
+        return f"operation {name}", f" To cancel that one: {operation_command('cancel', name, namespace)}"
+    return "a drain" if type_ == DRAIN else "an operation in another namespace", ""
+
+
 def _unfinished(view: View, operation: Operation) -> Operation | None:
     current = find_operation(view, operation.namespace, operation.name)
     is_same = current is not None and current.obj.metadata.uid == operation.obj.metadata.uid
     return current if current is not None and is_same and not current.is_finished else None
 
 
-async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Operation, job: StartedJob) -> None:
+async def _advance(
+    deps: ApiDeps, types: Mapping[str, OperationType], arbiter: Arbiter, listed: Operation, job: StartedJob
+) -> None:
     """Make one attempt. Raises an error if another one is needed."""
     async with job.turn(TurnLimit(listed.obj.metadata.uid, 1)):  # an interrupted attempt may still be cleaning up
         await deps.store.read_barrier()  # an earlier write may have had an unknown outcome
@@ -240,48 +291,37 @@ async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Op
         if error := _untrusted(deps.store.view(), operation) or _refusal(deps, types, operation):
             await _reject(deps, types, operation, error)
             return
-        run, kind = OperationRun(deps, operation, job), types[operation.spec.type]
+        run, kind = OperationRun(deps, operation, job, arbiter), types[operation.spec.type]
         job.must_finish = run.is_committed
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(run.write_progress)
-            is_ending = is_cancelled(deps.store.view(), operation) or operation.status.phase == UNDOING
-            async with _queued(run, job) if kind.queues and not is_ending else nullcontext():
+        with arbiter.tracking(operation.obj.metadata.uid, lambda: run.operation):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(run.write_progress)
                 if operation.status.phase != UNDOING:
                     await _perform(run, kind, job)
                 if run.operation.status.phase == UNDOING:
                     await _undo(run, kind)
-            nursery.cancel_scope.cancel()
+                nursery.cancel_scope.cancel()
 
 
-@asynccontextmanager
-async def _queued(run: OperationRun, job: StartedJob) -> AsyncIterator[None]:
-    """Wait for the earlier operations of the same type and target, and for a later one that has committed."""
-    own, announced = run.operation, ""
+async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
+    """Wait for conflicting operations, and then briefly for the databases that they may have restarted."""
+    while run.operation.status.uses is None and await run.try_acquire():  # noqa: ASYNC110 (any change may end the wait)
+        await trio.sleep(POLL_SECONDS)
+    awaited = [each.name for each in kind.declare(run.deps.store.view(), run.operation) if each.must_be_ready]
+    with trio.move_on_after(_READY_SECONDS):
+        for name in awaited:
+            while _is_starting(run.deps.store.view(), run.operation.namespace, name):
+                run.progress.step(f"waiting for deployment/{name} to start")
+                await trio.sleep(POLL_SECONDS)
 
-    def rank(each: Operation) -> tuple[bool, float, str]:
-        return not each.status.committed, each.obj.metadata.created_seconds, each.name
 
-    def find_blocker() -> str:
-        others = unfinished_requests(run.deps.store.view(), own.namespace)
-        same = [each for each in others if (each.spec.type, each.spec.target) == (own.spec.type, own.spec.target)]
-        first = min(same, key=rank, default=own)
-        return "" if first.name == own.name else first.name
-
-    while True:
-        if blocker := find_blocker():
-            if blocker != announced:
-                cancel = operation_command("cancel", blocker, own.namespace)
-                run.print(NOTE, f"Waiting for operation {blocker}. To cancel that one: {cancel}")
-                run.progress.step(f"waiting for operation {blocker}")
-                await run.write(phase=RUNNING)
-                announced = blocker
-            await trio.sleep(_QUEUE_POLL_SECONDS)
-            continue
-        # Creation times are whole seconds, so an operation that has already started may rank behind this one.
-        async with job.turn(TurnLimit((own.namespace, own.spec.type, own.spec.target), 1)):
-            if not find_blocker():
-                yield
-                return
+def _is_starting(view: View, namespace: str, name: str) -> bool:
+    deployment = view.get(Deployment, namespace, name)
+    pods = pods_of(view, deployment) if deployment is not None and deployment.spec.replicas else []
+    has_crashed = any(each.restart_count for pod in pods for each in pod.status.container_statuses)
+    return (
+        bool(pods) and not has_crashed and not any(pod.is_ready and not pod.metadata.deletion_timestamp for pod in pods)
+    )
 
 
 async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> None:
@@ -289,11 +329,15 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
     started_at = operation.status.started_at or to_seconds(run.deps.clock.now())
     await run.write(phase=RUNNING, started_at=started_at, message="")
     try:
+        # The pods of a committed operation are waiting for it.
+        takes_turn = not run.is_committed and not kind.is_cluster_wide
         if not run.is_committed:
             run.check_cancelled()
-        run.progress.step("waiting for other operations")
+        if takes_turn:
+            await _wait_to_begin(run, kind)
+            run.progress.step("waiting for other operations")
         limits = _IN_CLUSTER, TurnLimit(("operations", operation.namespace), _IN_NAMESPACE)
-        async with nullcontext() if run.is_committed else job.turn(*limits):  # its pods are waiting
+        async with job.turn(*limits) if takes_turn else nullcontext():
             run.progress.step("")
             with raising(Orchestr8Error, _TASK, operation=operation.name):
                 await kind.perform(run)
@@ -360,29 +404,12 @@ def _untrusted(view: View, operation: Operation) -> Orchestr8Error | None:
 
 def _refusal(deps: ApiDeps, types: Mapping[str, OperationType], operation: Operation) -> Orchestr8Error | None:
     """Return why the operation must not start."""
-
-    def rank(each: Operation) -> tuple[bool, float, str]:
-        return each.status.phase == PENDING, each.obj.metadata.created_seconds, each.name
-
     if operation.spec.type not in types:
         return Conflict(f"the leader is too old for operations of type {operation.spec.type}: upgrade it")
     if operation.status.phase != PENDING:
         return None
     if deps.clock.now().timestamp() - operation.obj.metadata.created_seconds > _START_WITHIN.total_seconds():
         return Conflict("no leader started the operation within an hour: create it again if it is still needed")
-    if types[operation.spec.type].queues:
-        return None
-    subject = types[operation.spec.type].subject(operation)
-    for other in unfinished_requests(deps.store.view(), operation.namespace):
-        if (
-            other.spec.type in types
-            and types[other.spec.type].subject(other) == subject
-            and rank(other) < rank(operation)
-        ):
-            return Conflict(
-                f"{subject} is busy: operation {other.name} has not finished. Wait for it with "
-                f"`{operation_command('follow', other.name, other.namespace)}`, and try again"
-            )
     return None
 
 
@@ -392,7 +419,7 @@ async def _reject(
     """End an operation without running or undoing it."""
 
     def fail(view: View) -> TransactionStep:
-        fields = {"phase": FAILED, "error": _failure(error), "message": error.message, "state": None}
+        fields = {"phase": FAILED, "error": _failure(error), "message": error.message, "state": None, "uses": None}
         return status_step(view, operation, deps.clock.now(), **fields)
 
     def release(view: View) -> TransactionStep | None:

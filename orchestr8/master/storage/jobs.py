@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from orchestr8.api.operation import BACKUP, MOVE, RESTORE, ROLLBACK, Operation
+from orchestr8.api.operation import BACKUP, MOVE, RESTORE, ROLLBACK
+from orchestr8.master.operations.declarations import declare_backup, declare_replacement, declare_rollback
 from orchestr8.master.operations.requested import OperationType
 from orchestr8.master.operations.runner import JobSource
 from orchestr8.master.storage.access.lock_steps import release_all_step
@@ -22,15 +23,11 @@ _VOLUMES_AND_CLAIMS = (_VOLUME, "PersistentVolumeClaim")
 _VOLUMES_AND_SNAPSHOTS = (_VOLUME, CONTENT_KIND, SNAPSHOT_KIND)
 
 
-def _volume_of_claim(operation: Operation) -> str:
-    return f'the volume of "{operation.spec.target}"'
-
-
 STORAGE_OPERATIONS = {
-    BACKUP: OperationType(perform_backup, lambda operation: f'the backup repository of "{operation.spec.target}"'),
-    RESTORE: OperationType(perform_restore, _volume_of_claim, undo_replacement, release_all_step),
-    MOVE: OperationType(perform_move, _volume_of_claim, undo_replacement, release_all_step),
-    ROLLBACK: OperationType(perform_rollback, lambda _: "the namespace's data", undo_rollback, release_all_step),
+    BACKUP: OperationType(perform_backup, declare_backup),
+    RESTORE: OperationType(perform_restore, declare_replacement, undo_replacement, release_all_step),
+    MOVE: OperationType(perform_move, declare_replacement, undo_replacement, release_all_step),
+    ROLLBACK: OperationType(perform_rollback, declare_rollback, undo_rollback, release_all_step),
 }
 STORAGE_JOBS = (
     JobSource("a volume backup", backup_jobs, subjects=(_VOLUME,)),

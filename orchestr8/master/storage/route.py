@@ -154,6 +154,7 @@ class _VolumeHandler:
         return StreamResponse(run, content_type=_OCTETS)
 
     def _restore_archive(self, request: Request, restore: ClaimRestore) -> SocketResponse:
+        restore.check_no_operation()
         to = restore.destination(request.query.text("node"), request.query.number("size") or 0)
         stop_pods = request.query.flag("stopPods")
         if not request.upgrade or SUBPROTOCOL not in request.subprotocols:

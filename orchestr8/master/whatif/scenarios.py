@@ -20,6 +20,7 @@ from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import Manifest
 from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.formats.manifests import read_manifests
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -242,4 +243,6 @@ async def apply(
 
 def _as_administrator(trial: Trial, caller: Identity) -> ObjectClient:
     """Return an admin client for the copy only. Read access to a node or workload is enough to simulate changing it."""
-    return ObjectClient.acting_as(trial.deps, msgspec.structs.replace(caller, groups=(*caller.groups, ADMINS)))
+    extra = {**caller.extra, ACTING_OPERATION: ("whatif",)}  # running operations would only delay a real drain
+    admin = msgspec.structs.replace(caller, groups=(*caller.groups, ADMINS), extra=extra)
+    return ObjectClient.acting_as(trial.deps, admin)

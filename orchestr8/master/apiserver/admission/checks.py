@@ -38,6 +38,7 @@ from orchestr8.master.apiserver.admission.host_names import warn_about_foreign_h
 from orchestr8.master.apiserver.admission.imports import check_causes, import_warnings, is_trusted_import
 from orchestr8.master.apiserver.admission.operations import check_operation
 from orchestr8.master.apiserver.admission.protected_configmaps import check_leader_records
+from orchestr8.master.apiserver.admission.running_operations import check_running_operations
 from orchestr8.master.apiserver.admission.trust import check_trust
 from orchestr8.master.apiserver.admission.unsupported import check_unsupported
 from orchestr8.master.apiserver.authorization import requesting_node
@@ -298,6 +299,7 @@ CHECKS: tuple[Check, ...] = (
     check_backup_policies,
     check_leader_records,
     check_operation,
+    check_running_operations,
     _check_host_addresses,
     warn_about_foreign_hosts,
     _check_limit_ranges,

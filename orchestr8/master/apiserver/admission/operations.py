@@ -1,7 +1,6 @@
 """Admit Operations: record the requester, validate the parameters, and allow no change other than a cancellation.
 
-A rollback of a Deployment is refused while it has an unfinished release, whichever client sends it. Deleting a
-service account names its unfinished operations in warnings.
+Deleting a service account names its unfinished operations in warnings.
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ from orchestr8.api.operation import (
     AUTOMATIC_PREFIX,
     PARAMETERS,
     REQUESTED_BY,
-    ROLLBACK,
     STORED_KIND,
     Operation,
     OperationRequester,
@@ -27,12 +25,8 @@ from orchestr8.api.operation import (
 from orchestr8.api.operation_limits import too_long_texts
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import SOURCE_MARK
-from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Forbidden
 from orchestr8.master.access.operation_requests import (
-    ACTING_RELEASE,
-    check_no_release,
-    deployment_operations,
     operation_permission,
     requested_by,
     unfinished_requests,
@@ -40,7 +34,6 @@ from orchestr8.master.access.operation_requests import (
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.authorization import is_allowed
-from orchestr8.master.controllers.workloads.revisions import current_replica_set
 from orchestr8.pki.bearer_tokens import account_named
 
 
@@ -53,8 +46,6 @@ def with_operation_requester(request: AdmissionRequest) -> Any:
 
 
 def check_operation(request: AdmissionRequest) -> tuple[str, ...]:
-    if isinstance(request.old, Deployment) and request.new is not None:
-        _check_rollback(request)
     if isinstance(request.old, ServiceAccount) and request.new is None:
         return tuple(_describe_account_operations(request))
     if request.target.kind.name != STORED_KIND:
@@ -90,16 +81,6 @@ def _describe_account_operations(request: AdmissionRequest) -> Iterator[str]:
             if is_committed
             else f"{subject} is cancelled"
         )
-
-
-def _check_rollback(request: AdmissionRequest) -> None:
-    old, new, view, namespace = request.old, request.new, request.view, request.target.namespace
-    if new.spec.template == old.spec.template or ACTING_RELEASE in request.context.identity.extra:
-        return
-    revisions = (each for each in view.owned_by(old.metadata) if isinstance(each, ReplicaSet))
-    # A rollback with data has checked for releases before it began, and later releases wait for it.
-    if current_replica_set(new, revisions) and not deployment_operations(view, ROLLBACK, namespace, request.name):
-        check_no_release(view, namespace, request.name)
 
 
 def _check_new(errors: FieldErrors, operation: Operation) -> None:

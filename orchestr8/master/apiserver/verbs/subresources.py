@@ -34,6 +34,7 @@ from orchestr8.master.apiserver.admission.preconditions import (
     raise_invalid,
     with_request_namespace,
 )
+from orchestr8.master.apiserver.admission.running_operations import check_edit
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import bodies
 from orchestr8.master.apiserver.messages import Request, Response
@@ -98,6 +99,7 @@ class SubresourceHandler:
             if replicas != before.spec.replicas:
                 changed = _with_replicas(target, old, replicas)
                 await check_custom_object(target, old, changed)
+                check_edit(view, request.identity, old, changed)
                 changed = with_metadata(changed, generation=(old.metadata.generation or 0) + 1)
             await hooks.validate("UPDATE", before, _scale(target, changed), view)
             return managed_fields.with_scaler(target, old, changed, _replicas_config(target, replicas), writer, force)  # type: ignore[no-any-return]

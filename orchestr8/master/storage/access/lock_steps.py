@@ -10,7 +10,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, Object, controller_of, with_metadata
-from orchestr8.api.operation import Operation
+from orchestr8.api.operation import Operation, is_owned_by_operation
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod, uses_claim
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
@@ -153,12 +153,16 @@ def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:
             )
 
 
-def check_replaceable(view: View, volumes: Sequence[PersistentVolume]) -> None:
-    """Raise Conflict if deleting a running pod of the volumes would lose it, or count as a failure of its Job."""
+def check_replaceable(view: View, volumes: Sequence[PersistentVolume], *, is_plan: bool = False) -> None:
+    """Raise Conflict if deleting a running pod of the volumes would lose it, or count as a failure of its Job.
+
+    A plan ignores the pods of operations, because it is carried out only after those have ended.
+    """
     lost = [
         pod
         for pod in pods_using(view, volumes)
         if pod.metadata.deletion_timestamp is None
+        and not (is_plan and is_owned_by_operation(pod))
         and _is_on_ready_node(view, pod)
         and ((owner := controller_of(pod)) is None or owner.kind == "Job")
     ]

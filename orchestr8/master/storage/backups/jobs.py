@@ -10,7 +10,7 @@ from functools import partial
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.operation import BACKUP, OperationSpec
+from orchestr8.api.operation import BACKUP, CHANGES, CLAIM, OperationSpec
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.errors import Conflict
 from orchestr8.master.access.operation_requests import unfinished_requests
@@ -36,9 +36,13 @@ def backup_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
     view = deps.store.view()
     for due in sorted(due_runs(view, deps.clock.now()), key=lambda each: each.at):
         claim, node = due.bound.claim.metadata, due.bound.node.metadata.name
+        requests = unfinished_requests(view, claim.namespace)
         # Queued behind a manual backup, it would become `latest` with the risky change that the user makes next.
-        requests = ((each.spec.type, each.spec.target) for each in unfinished_requests(view, claim.namespace))
-        if not due.is_trial and (BACKUP, claim.name) in requests:
+        if not due.is_trial and (BACKUP, claim.name) in ((each.spec.type, each.spec.target) for each in requests):
+            continue
+        if (CLAIM, claim.name, CHANGES) in (
+            (u.kind, u.name, u.access) for each in requests for u in each.status.uses or ()
+        ):
             continue
         yield LeaderJob(
             key=(due.bound.volume.metadata.uid, node, due.is_trial, due.at),

@@ -14,7 +14,6 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
-from orchestr8.master.access.operation_requests import check_no_release
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.listing import BoundClaim
@@ -100,7 +99,7 @@ async def plan_rollback(
             skipped[claim] = "it has no snapshot from that time"
     later = [each for each in points.points[points.points.index(point) + 1 :] if each.fingerprint == point.fingerprint]
     plan = RollbackPlan(workload, revision, snapshot, included, skipped, unfinished, point.change, later)
-    lock_steps.check_replaceable(view, plan.volumes)
+    lock_steps.check_replaceable(view, plan.volumes, is_plan=True)
     return plan
 
 
@@ -154,8 +153,6 @@ def _check_workload(view: View, workload: Workload) -> None:
     name = notes.name_of(workload)
     if isinstance(workload, Deployment) and workload.spec.paused:
         raise BadRequest(f"{name} is paused; resume it first: orchestr8 rollout resume {name}")
-    if isinstance(workload, Deployment):
-        check_no_release(view, workload.metadata.namespace, workload.metadata.name)
     if isinstance(workload, StatefulSet):
         rolling = workload.spec.update_strategy.rolling_update if workload.spec.update_strategy else None
         if rolling is not None and rolling.partition:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from orchestr8.api.operation import ROLLBACK, OperationSpec, RollbackParameters
 from orchestr8.errors import NotFound
+from orchestr8.master.access.operation_requests import check_no_release
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -32,6 +33,8 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     workload = deps.store.view().get(WORKLOAD_TYPES[plural], namespace, name)
     if workload is None:
         raise NotFound(f'{plural}.apps "{name}" not found in namespace "{namespace}"')
+    if plural == "deployments":  # the release would change the plan that the user is about to confirm
+        check_no_release(deps.store.view(), namespace, name)
     if request.method == "GET":
         plan = await plan_rollback(deps, workload, request.query.number("revision") or 0, request.query.text("point"))
         return json_response(await describe_plan(deps, plan))

@@ -11,7 +11,7 @@ import trio
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.operation import RestoreParameters
+from orchestr8.api.operation import MOVE, RestoreParameters
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
@@ -29,7 +29,8 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, Repository, RestoreConsent
 from orchestr8.errors import BadRequest, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
+from orchestr8.master.apiserver.admission.running_operations import check_edit
 from orchestr8.master.apiserver.authorization import check, is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.progress import Progress
@@ -80,6 +81,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
+    is_moving: bool = False  # the restore will wait for a move, so ``node`` may change
     has_snapshots: bool = False  # they go to the trash with the present data
     changed: FileNotes = FileNotes()
     corrupt: FileNotes = FileNotes()
@@ -214,6 +216,11 @@ class ClaimRestore:
     def _require_admin(self, action: str) -> None:
         if not self._is_admin:
             raise Forbidden(f'User "{self._requester.user}" may not {action}: only administrators may')
+
+    def check_no_operation(self) -> None:
+        """An upload cannot wait, and would break the same operations as a deletion of the claim."""
+        view = self._deps.store.view()
+        check_edit(view, self._requester, view.get(PersistentVolumeClaim, self._namespace, self._claim), None)
 
     def destination(self, node: str, data_bytes: int = 0) -> Destination:
         volume = self._volume()
@@ -393,7 +400,8 @@ class ClaimRestore:
         )
         if is_on_old_worker:  # it rejects an upload while pods use the volume
             lock_steps.check_unused(view, (volume,))
-        lock_steps.check_replaceable(view, (volume,))
+        lock_steps.check_replaceable(view, (volume,), is_plan=True)
+        requests = ((each.spec.type, each.spec.target) for each in unfinished_requests(view, self._namespace))
         return RestorePlan(
             node=to.node.metadata.name,
             previous_node=storage.node_of(volume) if to.layout.export is None else "",
@@ -402,4 +410,5 @@ class ClaimRestore:
             keeps_data=not is_on_old_worker,
             has_snapshots=layout_of(volume).fs_type == BTRFS and bool(storage.node_of(volume)),
             is_replicated=placement.will_be_replicated(volume, None),
+            is_moving=(MOVE, self._claim) in requests,
         )

@@ -1,0 +1,195 @@
+"""Declare the workloads, claims and nodes that each type of operation stops, changes or needs. Pure.
+
+A declaration is derived again whenever it is read, so it follows the pods and volumes. It must not raise, because the
+request may be invalid and its objects may be missing. The operation itself reports that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import Object
+from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, NEEDS, NODE, STOPS, Edit, Operation, Use
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import BTRFS, layout_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.errors import Orchestr8Error
+from orchestr8.manifests.app_release import ReleaseRequest
+from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS
+from orchestr8.manifests.application_update import object_names
+from orchestr8.manifests.databases.engines import POSTGRES
+from orchestr8.manifests.databases.objects import DATABASE_LABEL, claim_name
+from orchestr8.master.operations.concealment import reveal
+from orchestr8.master.volume_rules.matching import node_holding
+from orchestr8.store.view import View
+
+_Workload = Deployment | StatefulSet | DaemonSet
+_WORKLOAD_TYPES: tuple[type[_Workload], ...] = (Deployment, StatefulSet, DaemonSet)
+
+
+def declare_backup(view: View, operation: Operation) -> Iterator[Use]:
+    scope, name = _Scope(view, operation), operation.spec.target
+    yield Use("BackupRepository", name, CHANGES)
+    yield from scope.claims([name], NEEDS)
+    claim = view.get(PersistentVolumeClaim, operation.namespace, name)
+    if claim is not None and COMMAND in claim.metadata.annotations:
+        yield from scope.workloads(scope.users_of([name]), NEEDS)
+
+
+def declare_replacement(view: View, operation: Operation) -> Iterator[Use]:
+    """Declare a restore or move."""
+    scope, state = _Scope(view, operation), operation.status.state
+    yield from scope.replaced_claims([operation.spec.target])
+    if node := (state if isinstance(state, dict) else operation.spec.parameters).get("node"):
+        yield Use(NODE, str(node), NEEDS, ("cordon",))
+
+
+def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
+    scope = _Scope(view, operation)
+    volumes = {name: scope.volume_of(name) for name in scope.claim_names()}
+    yield from scope.replaced_claims(
+        [name for name, each in volumes.items() if each and layout_of(each).fs_type == BTRFS]
+    )
+    yield from scope.workloads(scope.target(), CHANGES, "spec", "delete")
+    yield from scope.followers()
+
+
+def declare_release(view: View, operation: Operation) -> Iterator[Use]:
+    """Until it commits, a release only builds and plans, which no edit can break."""
+    scope, status = _Scope(view, operation), operation.status
+    claims = {name for each in scope.target() for name in _claims_of(each)}
+    with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
+        request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
+        claims.add(object_names(scope.name, request.application.volume)[CLAIM])
+        if request.build is not None and not status.committed:
+            yield Use(NODE, request.build.node, NEEDS)
+    databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
+    uses = [
+        Use(
+            "Deployment",
+            scope.name,
+            CHANGES,
+            ("spec", "delete", "start") if status.stops_target else ("spec", "delete"),
+        ),
+        *scope.followers(),
+        *scope.claims(claims, NEEDS, "delete", starts_pods=True),
+        *scope.workloads(
+            (each for each in databases if each.metadata.name != scope.name), NEEDS, "spec", "stop", "delete"
+        ),
+        *scope.claims({name for each in databases for name in _claims_of(each)} - claims, NEEDS, "delete"),
+        *_last_nodes(view),
+    ]
+    yield from uses if status.committed else (msgspec.structs.replace(each, forbids=()) for each in uses)
+    yield from _nodes_of(pods_of(view, operation.obj))
+    if status.uses is not None:  # a release must not wait for these nodes, as it may be what unblocks their drain
+        yield from _nodes_of(pod for each in scope.target() for pod in pods_of(view, each))
+
+
+def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:
+    scope, parameters = _Scope(view, operation), operation.spec.parameters
+    claims = str(parameters.get("claim")), claim_name(scope.name, POSTGRES, str(parameters.get("version")))
+    yield from scope.workloads(scope.target(), CHANGES, "spec", "stop", "start", "delete", must_be_ready=True)
+    yield from scope.replaced_claims(claims)
+    yield from _nodes_of(pods_of(view, operation.obj))
+
+
+def declare_clone(view: View, operation: Operation) -> Iterator[Use]:
+    """A clone needs its source only until it has read it. Its restores are operations of their own, in the copy."""
+    scope, status = _Scope(view, operation), operation.status
+    from_backup = operation.spec.parameters.get("fromBackup")
+    yield Use("NamespaceCopy", operation.spec.target, CHANGES)
+    if not (status.committed and (from_backup or status.state.get("has_data"))):
+        yield from (Use(each.kind, each.metadata.name, NEEDS) for each in scope.all_workloads)
+        yield from scope.claims(() if from_backup else scope.claim_names(), NEEDS)
+
+
+def declare_drain(view: View, operation: Operation) -> Iterator[Use]:
+    """Only one host of the cluster reboots at a time. Other drains do not exclude each other, as in kubectl."""
+    parameters, state = operation.spec.parameters, operation.status.state or {}
+    nodes = list(parameters.get("nodes") or ())[state.get("position", 0) :]
+    if parameters.get("reboot"):
+        yield Use(CLUSTER, "reboots", CHANGES)
+    yield from (Use(NODE, name, STOPS) for name in (nodes[:1] if parameters.get("reboot") else nodes))
+
+
+def pods_of(view: View, owner: Object) -> list[Pod]:
+    """Return the unfinished pods of a workload or an operation."""
+    owned = view.owned_by(owner.metadata)
+    owned += [pod for each in owned if isinstance(each, ReplicaSet) for pod in view.owned_by(each.metadata)]
+    return [each for each in owned if isinstance(each, Pod) and not each.has_finished]
+
+
+class _Scope:
+    """The objects in an operation's namespace. ``name`` is that of its target, without the kind."""
+
+    def __init__(self, view: View, operation: Operation) -> None:
+        self._view, self._namespace = view, operation.namespace
+        self._kind, _, self.name = operation.spec.target.rpartition("/")
+        self.all_workloads = [each for cls in _WORKLOAD_TYPES for each in view.list(cls, self._namespace)]
+
+    def target(self) -> list[_Workload]:
+        return [
+            each for each in self.all_workloads if (each.kind.lower(), each.metadata.name) == (self._kind, self.name)
+        ]
+
+    def claim_names(self) -> list[str]:
+        return [each.metadata.name for each in self._view.list(PersistentVolumeClaim, self._namespace)]
+
+    def volume_of(self, name: str) -> PersistentVolume | None:
+        claim = self._view.get(PersistentVolumeClaim, self._namespace, name)
+        volume = self._view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim is not None else None
+        owner = volume.spec.claim_ref if volume is not None else None
+        return volume if owner is not None and owner.namespace == self._namespace else None  # a claim can name any
+
+    def users_of(self, claims: Collection[str]) -> list[_Workload]:
+        return [each for each in self.all_workloads if not _claims_of(each).isdisjoint(claims)]
+
+    def followers(self) -> Iterator[Use]:
+        for each in (each for kind in FOLLOWER_KINDS for each in self._view.stored_list(kind, self._namespace)):
+            if each.obj.metadata.labels.get(FOLLOWS) == self.name:
+                yield Use(each.kind, each.name, CHANGES)
+
+    def workloads(
+        self, workloads: Iterable[_Workload], access: str, *forbids: Edit, must_be_ready: bool = False
+    ) -> Iterator[Use]:
+        """Yield the workloads and the nodes of their pods."""
+        for each in workloads:
+            yield Use(each.kind, each.metadata.name, access, forbids, must_be_ready or access == NEEDS)
+            yield from _nodes_of(pods_of(self._view, each))
+
+    def claims(self, names: Iterable[str], access: str, *forbids: Edit, starts_pods: bool = False) -> Iterator[Use]:
+        """Yield the claims and the nodes of their data. After a cordon, a stopped pod could not return there."""
+        for name in sorted(names):
+            yield Use(CLAIM, name, access, forbids)
+            if (volume := self.volume_of(name)) and (node := node_holding(volume, self._view.list(Node))):
+                yield Use(NODE, node.metadata.name, NEEDS, ("cordon",) if starts_pods else ())
+
+    def replaced_claims(self, names: Collection[str]) -> Iterator[Use]:
+        """Yield claims whose data is replaced, and the workloads that stop for that."""
+        yield from self.claims(names, CHANGES, "delete", starts_pods=True)
+        yield from (Use(each.kind, each.metadata.name, CHANGES) for each in self.users_of(names))
+
+
+def _claims_of(workload: _Workload) -> set[str]:
+    sources = (each.persistent_volume_claim for each in workload.spec.template.spec.volumes)
+    return {each.claim_name for each in sources if each is not None}
+
+
+def _nodes_of(pods: Iterable[Pod]) -> Iterator[Use]:
+    return (Use(NODE, pod.spec.node_name, NEEDS) for pod in pods if pod.spec.node_name)
+
+
+def _last_nodes(view: View) -> list[Use]:
+    """New pods need the only node that can take them. If there is none, they need whichever returns from its drain."""
+    nodes = view.list(Node)
+    usable = [each for each in nodes if each.is_ready and not each.spec.unschedulable]
+    return [] if usable[1:] else [Use(NODE, each.metadata.name, NEEDS) for each in usable or nodes]
