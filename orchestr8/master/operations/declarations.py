@@ -66,32 +66,28 @@ def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
 def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     """Until it commits, a release only builds and plans, which no edit can break."""
     scope, status = _Scope(view, operation), operation.status
-    claims = {name for each in scope.target() for name in _claims_of(each)}
+    target = scope.target()
+    claims = {name for each in target for name in _claims_of(each)}
     with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
         request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
         if request.build is not None and not status.committed:
             yield Use(NODE, request.build.node, NEEDS)
     databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
+    own_pods = pods_of(view, operation.obj)
+    forbids = ("delete",) if own_pods else ("delete", "spec")  # it keeps the changes from during its command
     uses = [
-        Use(
-            "Deployment",
-            scope.name,
-            CHANGES,
-            ("spec", "delete", "start") if status.stops_target else ("spec", "delete"),
-        ),
+        Use("Deployment", scope.name, CHANGES, (*forbids, "start") if status.stops_target else forbids),
         *scope.followers(),
         *scope.claims(claims, NEEDS, "delete", starts_pods=True),
-        *scope.workloads(
-            (each for each in databases if each.metadata.name != scope.name), NEEDS, "spec", "stop", "delete"
-        ),
+        *scope.workloads([each for each in databases if each not in target], NEEDS, "spec", "stop", "delete"),
         *scope.claims({name for each in databases for name in _claims_of(each)} - claims, NEEDS, "delete"),
         *_last_nodes(view),
     ]
     yield from uses if status.committed else (msgspec.structs.replace(each, forbids=()) for each in uses)
-    yield from _nodes_of(pods_of(view, operation.obj))
+    yield from _nodes_of(own_pods)
     if status.uses is not None:  # a release must not wait for these nodes, as it may be what unblocks their drain
-        yield from _nodes_of(pod for each in scope.target() for pod in pods_of(view, each))
+        yield from _nodes_of(pod for each in target for pod in pods_of(view, each))
 
 
 def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:

@@ -19,6 +19,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import rollback_patch
 from orchestr8.manifests.app_release import RELEASE_COMMAND
 from orchestr8.manifests.application_followers import FOLLOWS, derived_template
+from orchestr8.master.apiserver.admission import running_operations
 from orchestr8.master.app_releases import route
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.controllers.network.request_holds import expects_pod
@@ -217,11 +218,13 @@ async def test_change_by_another_client_during_the_command_is_kept(
     assert world.container() == (expected, ["COLOR"]) and world.shop.status.available_replicas == 1
 
 
-async def test_change_by_another_client_during_the_rollout_ends_the_release(world, autojump_clock):
+async def test_change_through_an_earlier_master_during_the_rollout_ends_the_release(world, autojump_clock, monkeypatch):
     await world.release("shop:1")
     finished = await world.start_release("shop:bad")
     await world.until(lambda: len(world.revisions()) == 2)
-    await world.set_color()
+    with monkeypatch.context() as earlier_master:
+        earlier_master.setattr(running_operations, "check_edit", lambda *arguments: None)
+        await world.set_color()
     assert "another client changed" in (await finished())[-1]["error"]["message"]
     assert world.container() == ("shop:bad", ["COLOR"])
 

@@ -7,6 +7,7 @@ import json
 import pytest
 import trio
 
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.well_known import CORDONED_BY
 from orchestr8.master.apiserver.messages import ClientCertificate
 from tests.support.apiserver.samples import PODS, pod
@@ -104,13 +105,27 @@ async def test_changing_ones_mind_during_a_reboot(tmp_path, commands, cordoned, 
         await block_evictions(hosts)
         nursery.start_soon(hosts.api.call, "POST", DRAINS, {"nodes": ["w1"], "reboot": True})
         await hosts.until_step("disruption budget")
-        busy = await hosts.cli("drain w2 --reboot")
-        assert busy.exit_code == 4 and "orchestr8 drain --follow drain-w1-" in busy.stderr
+        second = await hosts.cli("drain w2 --reboot --timeout 1s")
+        assert "orchestr8 drain --cancel drain-w1-" in second.stderr
+        assert second.exit_code == 7 and "timed out waiting for operation drain-w1-" in second.stderr
         for line in commands:
             assert (await hosts.cli(line)).exit_code == 0
         assert words in (await hosts.cli("drain --follow w1")).stderr
         assert (hosts.cordoned(), hosts.asked) == (cordoned, [])
         assert (await hosts.cli("drain --cancel")).exit_code == 3
+
+
+async def test_a_drain_waits_for_a_build_without_an_operation(tmp_path):
+    async with cluster(tmp_path) as hosts, trio.open_nursery() as nursery:
+        build = pod("build-x", nodeName="w1")
+        build["metadata"]["labels"] = {BUILD_LABEL: "true"}
+        await hosts.api.request("POST", PODS, build)
+        assert (await hosts.api.request("POST", f"{DRAINS}?dryRun=All", {"nodes": ["w1"]}))["refusals"] == []
+        nursery.start_soon(hosts.api.call, "POST", DRAINS, {"nodes": ["w1"]})
+        await hosts.until_step("waiting for the build in pod default/build-x")
+        assert hosts.cordoned() == []
+        await hosts.api.request("DELETE", f"{PODS}/build-x?gracePeriodSeconds=0")
+        assert (await hosts.cli("drain --follow")).stdout.endswith("node/w1 drained\n")
 
 
 async def test_an_earlier_leader_drains_through_the_client_and_refuses_a_reboot(tmp_path):

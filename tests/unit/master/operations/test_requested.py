@@ -142,15 +142,47 @@ async def test_cancellation_after_the_commit_lets_the_operation_finish(world, au
     assert ((await outcome(world)).phase, world.data[0]) == ("Succeeded", "restored")
 
 
-async def test_same_request_attaches_and_another_one_conflicts(world, autojump_clock, nursery):
+async def test_same_request_attaches(world, autojump_clock):
     await start_slow_restore(world)
-    moved = await world.post(f"{CLAIM}/move", {"node": "w2", "stopPods": True})
-    assert moved["error"]["code"] == 409 and "orchestr8 volume follow mine" in moved["error"]["message"]
     before = world.store.proposals
     lines = [json.loads(each) for each in (await world.call("POST", f"{CLAIM}/restore", LATEST)).body.splitlines()]
     assert (lines[0]["operation"], lines[0]["isNew"], lines[-1]["result"]["source"]) == ("mine", False, "b1")
     assert [method for _, method, _ in world.nodes.calls].count("backup.restore") == 1
     assert world.store.proposals - before < 40, "progress is written too often"
+
+
+async def test_conflicting_operations_run_in_their_order_under_any_leader(world, autojump_clock):
+    def steps():
+        return {each.name: each.status.step for each in world.operations if not each.is_finished}
+
+    await start_slow_restore(world)
+    for name in "zyxwv":  # within one second, and more than a namespace may run at once
+        await world.request("POST", OPERATIONS, manifest(name=name, **LATEST))
+    await world.request("POST", OPERATIONS, manifest("Backup", "other", "unrelated"))
+    await trio.sleep(5)
+    assert steps().keys() == {"mine", *"zyxwv"} and steps()["v"] == "waiting for operation mine"
+    await world.request("PATCH", f"{OPERATIONS}/x", {"spec": {"cancel": True}}, content_type=MERGE)
+    await world.request("DELETE", f"{OPERATIONS}/mine")
+    for name in "zywv":
+        await world.until(lambda: world.is_locked and any(each.status.uses for each in world.operations))
+        world.elect()
+        assert [each.name for each in world.operations if each.status.uses] == [name]
+        await world.until(lambda name=name: name not in steps())
+    phases = {each.name: each.status.phase for each in world.operations}
+    assert phases == dict.fromkeys("zywv", "Succeeded") | {"x": "Cancelled", "unrelated": "Failed"}
+
+
+async def test_operation_that_an_earlier_release_has_committed_goes_first(world, autojump_clock):
+    await start_slow_restore(world)
+    await stop_leader_after_commit(world)
+    stored = world.operations[0].with_status(uses=None, arrival=0)  # release feb1bfb6 has neither field
+    world.store.commit(Txn("", (), (put(stored.obj),)))
+    await world.request("POST", OPERATIONS, manifest("Backup", name="backup"))
+    world.store.commit(Txn("", (), (put(world.operations[0].with_status(arrival=0).obj),)))
+    world.elect()
+    await outcome(world)
+    assert [each.status.phase for each in world.operations] == ["Succeeded"] * 2
+    assert "Waiting for operation mine" in world.operations[0].status.output[0].text
 
 
 async def test_commands_follow_and_cancel(world, autojump_clock, tmp_path, monkeypatch):
