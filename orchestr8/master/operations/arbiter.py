@@ -15,6 +15,7 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.builds import BUILD_LABEL
+from orchestr8.api.meta import controller_of
 from orchestr8.api.operation import NEEDS, NODE, STOPS, Operation, Use
 from orchestr8.master.access.operation_requests import is_sealed, unfinished_requests
 from orchestr8.master.apiserver.deps import ApiStore
@@ -113,7 +114,7 @@ def _builds_on(view: View, nodes: Iterable[str]) -> Iterator[Demand]:
     for name in sorted(nodes):
         node = view.get(Node, "", name)
         for pod in view.pods_on(name) if node is not None and node.is_ready else ():
-            if BUILD_LABEL in pod.metadata.labels and not pod.has_finished:
+            if BUILD_LABEL in pod.metadata.labels and not pod.has_finished and controller_of(pod) is None:
                 yield Demand(pod.metadata, BUILD, (math.inf, 0), held=(Use(NODE, name, NEEDS),))
 
 

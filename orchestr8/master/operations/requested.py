@@ -37,6 +37,7 @@ from orchestr8.api.operation import (
     Use,
     operation_command,
 )
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.error_boundary import raising
 from orchestr8.errors import (
@@ -88,7 +89,7 @@ _STEP_SECONDS, _BYTES_SECONDS = 1.0, 3.0
 _RETRIES, _RETRIES_ONCE_COMMITTED = 6, 9  # about a minute, and two and a half minutes
 _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
-_READY_SECONDS = 120.0
+_SCHEDULE_SECONDS, _READY_SECONDS = 10.0, 120.0
 _TASK = "an operation"
 _UNDO_USER = Identity("system:operation-undo", (ADMINS, "system:authenticated"))
 
@@ -308,20 +309,22 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
     while run.operation.status.uses is None and await run.try_acquire():  # noqa: ASYNC110 (any change may end the wait)
         await trio.sleep(POLL_SECONDS)
     awaited = [each.name for each in kind.declare(run.deps.store.view(), run.operation) if each.must_be_ready]
+    schedule_by = trio.current_time() + _SCHEDULE_SECONDS
     with trio.move_on_after(_READY_SECONDS):
         for name in awaited:
-            while _is_starting(run.deps.store.view(), run.operation.namespace, name):
+            while pods := _starting_pods(run.deps.store.view(), run.operation.namespace, name):
+                if trio.current_time() > schedule_by and not any(pod.spec.node_name for pod in pods):
+                    break
                 run.progress.step(f"waiting for deployment/{name} to start")
                 await trio.sleep(POLL_SECONDS)
 
 
-def _is_starting(view: View, namespace: str, name: str) -> bool:
+def _starting_pods(view: View, namespace: str, name: str) -> list[Pod]:
+    """Return the pods of a Deployment, unless one of them serves or has crashed."""
     deployment = view.get(Deployment, namespace, name)
     pods = pods_of(view, deployment) if deployment is not None and deployment.spec.replicas else []
     has_crashed = any(each.restart_count for pod in pods for each in pod.status.container_statuses)
-    return (
-        bool(pods) and not has_crashed and not any(pod.is_ready and not pod.metadata.deletion_timestamp for pod in pods)
-    )
+    return [] if has_crashed or any(pod.is_ready and not pod.metadata.deletion_timestamp for pod in pods) else pods
 
 
 async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> None:

@@ -62,11 +62,12 @@ def _edits(old: Any, new: Any) -> Iterator[Edit]:
     elif isinstance(old, Node):
         if old.is_ready and new.spec.unschedulable and not old.spec.unschedulable:
             yield "cordon"
-    elif new.spec not in (old.spec, (old := with_current_defaults(old)).spec):
+    elif new.spec != old.spec:
         before, after = (getattr(each.spec, "replicas", None) for each in (old, new))
         if bool(before) != bool(after):
             yield "start" if after else "stop"
-        if before == after or msgspec.structs.replace(new.spec, replicas=before) != old.spec:
+        unscaled = new.spec if before == after else msgspec.structs.replace(new.spec, replicas=before)
+        if unscaled not in (old.spec, with_current_defaults(old).spec):
             yield "spec"
 
 
