@@ -305,10 +305,13 @@ async def _advance(
 
 
 async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
-    """Wait for conflicting operations, and then briefly for the databases that they may have restarted."""
-    while run.operation.status.uses is None and await run.try_acquire():  # noqa: ASYNC110 (any change may end the wait)
+    """Wait for conflicting operations, and then briefly for the Deployments that they may have restarted."""
+    has_waited = False
+    while run.operation.status.uses is None and await run.try_acquire():
+        has_waited = True
         await trio.sleep(POLL_SECONDS)
-    awaited = [each.name for each in kind.declare(run.deps.store.view(), run.operation) if each.must_be_ready]
+    uses = kind.declare(run.deps.store.view(), run.operation)
+    awaited = [each.name for each in uses if each.kind == "Deployment" and (has_waited or each.must_be_ready)]
     schedule_by = trio.current_time() + _SCHEDULE_SECONDS
     with trio.move_on_after(_READY_SECONDS):
         for name in awaited:
