@@ -10,6 +10,7 @@ from orchestr8.api.network.ingress import HTTPIngressPath, IngressBackend
 from orchestr8.api.network.service import Service
 from orchestr8.master.ingress.classic import guards
 from orchestr8.master.ingress.classic.nginx import Annotated
+from orchestr8.master.ingress.proxy.quoting import regex_prefix
 from orchestr8.master.ingress.routes.backends import service_backend
 from orchestr8.master.ingress.routes.model import BackendTls, Match, PathChange, Rule, RuleBackend
 from orchestr8.store.view import View
@@ -39,8 +40,9 @@ def path_match(
     if options.literal_paths and not options.regex:
         match = literal_match(path)
     elif among_regexes and is_widened:
-        # nginx anchors only the first alternative.
-        return Match(path=f"(?i).*?(?:^{text}).*" if "|" in text else f"(?i)(?:{text}).*", path_type="Regex")
+        # nginx anchors only the first alternative. Searching costs many steps, so avoid it if all are anchored.
+        is_searched = "|" in text and not regex_prefix(f"^{text}")
+        return Match(path=f"(?i).*?(?:^{text}).*" if is_searched else f"(?i)(?:{text}).*", path_type="Regex")
     elif is_exact:
         if among_regexes and among_restricted:  # a longer restricted path comes first
             return Match(path=re.escape(text), path_type="Regex")

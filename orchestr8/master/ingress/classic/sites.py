@@ -23,6 +23,7 @@ from orchestr8.master.ingress.classic.auth_services import AuthServices, Trusted
 from orchestr8.master.ingress.classic.masters_backend import is_for_masters, masters_backend
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.classic.summaries import IngressSummary, full_name
+from orchestr8.master.ingress.proxy import regex_budget
 from orchestr8.master.ingress.proxy.checks import TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
 from orchestr8.master.ingress.routes.model import (
@@ -75,6 +76,7 @@ class _Site:
     since: str = ""
     paths: dict[tuple[str, bool], tuple[Rule, Annotated]] = field(default_factory=dict)
     written: dict[tuple[str, bool], HTTPIngressPath] = field(default_factory=dict)
+    regex_weights: Counter[str] = field(default_factory=Counter)
     app_root: Rule | None = None
     closed: Rule | None = None
     default: Rule | None = None
@@ -267,6 +269,8 @@ class _Sites:
         site.paths[key], site.written[key] = (rule, options), path
         if options.passthrough:
             site.passthrough = site.passthrough or rule
+        if regex_budget.add_load(site.regex_weights, [(rule.matches[0], rule)]) > regex_budget.LOAD_MAX:
+            problem = problem or f"requests may get 404 or match another path, because {regex_budget.TOO_COMPLEX}"
         return f"{host or 'any host'}: {problem}" if problem else _backend_problem(rule)
 
     def _https_port(self, ingress: Ingress, options: Annotated, host: str) -> int | None:

@@ -6,12 +6,13 @@ that has no catch-all rule, so a few small routes can generate very many matches
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
 from orchestr8 import limits
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.listeners import CheckedListener, covering
+from orchestr8.master.ingress.proxy import regex_budget
 from orchestr8.master.ingress.routes.model import Match, Rule
 
 _ListenerHost = tuple[CheckedListener, str]
@@ -26,6 +27,7 @@ class MatchBudget:
         self._matches: Counter[_ListenerHost] = Counter()
         self._open: set[_ListenerHost] = set()  # hosts without a catch-all rule
         self._open_below: Counter[_ListenerHost] = Counter()
+        self._regex_weights: dict[tuple[_ListenerHost, str], Counter[str]] = defaultdict(Counter)  # by namespace
 
     def take(self, rules: Sequence[Rule], hosts: Mapping[CheckedListener, Sequence[str]]) -> Fault | None:
         """Add a route to the count, or return a fault if it would exceed the limit."""
@@ -44,6 +46,13 @@ class MatchBudget:
                 f"{self._total} of the Gateway's limit of {limits.GATEWAY_MATCHES}: set its hostnames and a "
                 "sectionName",
             )
+        steps = [(match, rule) for rule in rules for match in rule.matches]
+        weights = {(site, rule.namespace): Counter[str]() for site in sites for rule in rules[:1]}
+        for key, own in weights.items():
+            own.update(self._regex_weights[key])
+            if regex_budget.add_load(own, steps) > regex_budget.LOAD_MAX:
+                return Fault("UnsupportedValue", f"on {key[0][1] or 'any host'}, {regex_budget.TOO_COMPLEX}")
+        self._regex_weights.update(weights)
         self._total += cost
         for site, wider in sites.items():
             if is_open and site not in self._matches:

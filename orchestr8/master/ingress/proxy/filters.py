@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.master.ingress.proxy import quoting
+from orchestr8.master.ingress.proxy import quoting, regex_budget
 from orchestr8.master.ingress.proxy.files import Files, digest
 from orchestr8.master.ingress.routes.model import (
     AccessRules,
@@ -99,8 +99,11 @@ def _basic_auth_lines(auth: BasicAuth, files: Files) -> Iterator[str]:
 
 def cors_lines(cors: Cors) -> Iterator[str]:
     """Yield the lines that respond to preflights and add CORS headers for allowed origins."""
-    for origin in cors.origins:
-        yield f"acl listed req.fhdr(origin) -m reg {quoting.origin(origin)}"
+    origins = list(map(quoting.origin, cors.origins))
+    if (load := sum(map(regex_budget.weight, origins))) > regex_budget.LOAD_MAX:
+        raise quoting.InvalidProxyValue(cors.origins, f"has more than {regex_budget.LOAD_MAX} origins with wildcards")
+    for origin in origins:
+        yield f"acl listed req.fhdr(origin,-1) -m reg {regex_budget.patterns(origin, load)}"
     if cors.origins:
         yield f"{REQUEST} set-var(txn.origin) req.fhdr(origin) if listed"
     yield "acl allowed var(txn.origin) -m found"
@@ -145,14 +148,15 @@ def path_lines(change: PathChange, match: Match) -> Iterator[str]:
         return
     if change.kind == "Regex":
         pattern, new = quoting.regex(match.path), quoting.new_path(change.value, groups=True)
+        accepted = regex_budget.patterns(match.path)  # the replacement repeats a match that stayed within the budget
     else:
         segments = len(list(filter(None, match.path.split("/"))))
         pattern = f"'^(?:/+[^/]+){{{quoting.number(segments, 0, 256)}}}(/.*)?$'"
         kept = change.value.rstrip("/")
         new = quoting.new_path(kept, rest="\\1") if kept else "'/\\1'"
-        pattern = pattern if kept else pattern.replace("(/.*)?", "(?:/+(.*))?")
+        accepted = pattern = pattern if kept else pattern.replace("(/.*)?", "(?:/+(.*))?")
     # The rule matched the decoded path. Reject a path that matches only when decoded, since it cannot be rewritten.
-    yield answer(400, f" unless {{ path -m reg {pattern} }}")
+    yield answer(400, f" unless {{ path -m reg {accepted} }}")
     yield f"{REQUEST} replace-path {pattern} {new}"
     if change.kind == "Regex":  # a captured group may start with a slash
         yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"

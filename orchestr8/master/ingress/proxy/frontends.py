@@ -23,6 +23,7 @@ from orchestr8.master.ingress.proxy import (
     no_replay,
     node_stops,
     quoting,
+    regex_budget,
     server_names,
 )
 from orchestr8.master.ingress.proxy.files import Files, section_text
@@ -135,23 +136,20 @@ def _site_matches(
     """Return the matches of a site, and the sections and files that they need."""
     found, files = matches.SiteMatches(), Files()
     listener = Listener(port=port, protocol=protocol, public_port=public_port)
+    loads = regex_budget.namespace_loads(steps)
     for rank, (match, rule) in enumerate(steps if protocol != "TLS" else ()):
         backend, backend_files = _backend(rule, match, listener)
         files.update(backend_files)
         with contextlib.suppress(quoting.InvalidProxyValue):
-            if match.path_type == "Regex" and (rule.access.is_restricted or _is_closed(rule)):
-                found.reject_undecided(rank, match)
-            found.add(rank, match, backend)
+            if regex_budget.rejects_undecided(match, rule):
+                found.reject_undecided(rank, match, loads[rule.namespace])
+            found.add(rank, match, backend, loads[rule.namespace])
             if rule.canary is not None:
                 canary, canary_files = _backend(replace(rule, backends=(rule.canary.backend,)), match, listener)
                 files.update(canary_files)
                 for condition, is_canary in matches.canary_choices(rule, rule.canary, files):
                     found.divert(rank, condition, canary if is_canary else backend)
     return found, files
-
-
-def _is_closed(rule: Rule) -> bool:
-    return bool(rule.backends) and not any(each.addresses or each.external for each in rule.backends)
 
 
 @lru_cache(maxsize=CACHED)

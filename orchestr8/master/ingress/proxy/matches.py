@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from orchestr8.master.ingress.proxy import backends, connections, no_replay, quoting
+from orchestr8.master.ingress.proxy import backends, connections, no_replay, quoting, regex_budget
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes.model import Canary, Match, Rule, ValueMatch
@@ -47,21 +47,24 @@ def site_lines(when: str, name: str, variable: str, sites: Sequence[Site], files
         yield f"{when} set-var({variable}) {lookup}" + (f" unless {{ var({variable}) -m found }}" if index else "")
 
 
-def conditions(match: Match) -> list[str]:
-    """Return the ACL conditions that a request must meet. Raises InvalidProxyValue."""
+def conditions(match: Match, load: int = 0) -> list[str]:
+    """Return the ACL conditions that a request must meet, in order. Raises InvalidProxyValue."""
     if match.path_type == "Regex":
-        found = [f"var(txn.path) -m reg {quoting.regex(match.path)}"]
+        found = [f"var(txn.path) -m reg {regex_budget.patterns(match.path, load)}"]
     elif match.path_type == "StringPrefix":
         found = [f"var(txn.path) -m beg -- {quoting.word(_key(match))}"]
     else:
         found = [f"var(txn.path),concat({_END}) -m beg -- {quoting.word(_key(match))}"]
     if match.method:
         found.append(f"method -- {quoting.token(match.method)}")
-    found += map(_header_condition, match.headers)
-    found += [
-        f"{quoting.fetch('url_param', each.name, '),url_dec(1)')} {_value_comparison(each)}" for each in match.query
-    ]
-    quoting.number(len(found), 1, 48)  # a configuration line is limited to 64 words
+    found += [_header_condition(each, load) for each in match.headers]
+    for each in match.query:
+        value = quoting.fetch("url_param", each.name, "),url_dec(1)")
+        if each.regex:  # only the first value, because a request can repeat a parameter thousands of times
+            found.append(f"{value},set-var(txn.parameter) -m found")
+            value = "var(txn.parameter)"
+        found.append(f"{value} {_value_comparison(each, load)}")
+    quoting.number(len(found), 1, 50)  # a configuration line is limited to 64 words
     return found
 
 
@@ -84,14 +87,17 @@ def canary_choices(rule: Rule, canary: Canary, files: Files) -> list[tuple[str, 
     return choices + [(_header_condition(header), is_canary) for header, is_canary in headers if header is not None]
 
 
-def _header_condition(match: ValueMatch) -> str:
-    return f"{quoting.fetch('req.fhdr', match.name)} {_value_comparison(match)}"
+def _header_condition(match: ValueMatch, load: int = 0) -> str:
+    occurrence = ",1)" if match.regex else ")"  # each repetition of the header would get the whole budget
+    return f"{quoting.fetch('req.fhdr', match.name, occurrence)} {_value_comparison(match, load)}"
 
 
-def _value_comparison(match: ValueMatch) -> str:
+def _value_comparison(match: ValueMatch, load: int) -> str:
     if not match.value:
         return "-m len 0"
-    return f"-m reg {quoting.regex(match.value)}" if match.regex else f"-m str -- {quoting.word(match.value)}"
+    if match.regex:
+        return f"-m reg {regex_budget.patterns(match.value, load)}"
+    return f"-m str -- {quoting.word(match.value)}"
 
 
 def _key(match: Match) -> str:
@@ -113,7 +119,7 @@ class SiteMatches:
         self.choices: list[tuple[list[str], str]] = []
         self.diversions: list[tuple[list[str], str]] = []
 
-    def add(self, rank: int, match: Match, backend: str) -> None:
+    def add(self, rank: int, match: Match, backend: str, load: int) -> None:
         """Route the requests that ``match`` selects to ``backend``. Raises InvalidProxyValue."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
         # As a map key, a string prefix that ends with a slash or a dot could match the beginning of _END.
@@ -123,14 +129,14 @@ class SiteMatches:
             if not any(key[: end + 1] in self.paths for end, char in enumerate(key) if char == "/"):
                 self.paths[key] = f"{rank}:{backend}"
             return
-        self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", *conditions(match)], f"{rank}:{backend}"))
+        self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", *conditions(match, load)], f"{rank}:{backend}"))
 
-    def reject_undecided(self, rank: int, match: Match) -> None:
+    def reject_undecided(self, rank: int, match: Match, load: int) -> None:
         """Respond with 404 if a path exceeds the step limit of the regular expression, instead of trying other matches.
 
         Raises InvalidProxyValue.
         """
-        is_decided = f"var(txn.path) -m reg {quoting.regex(match.path, or_anything=True)}"
+        is_decided = f"var(txn.path) -m reg {regex_budget.patterns(match.path, load, or_anything=True)}"
         self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", f"!{is_decided}"], f"{rank}:{UNMATCHED}"))
 
     def divert(self, rank: int, condition: str, backend: str) -> None:

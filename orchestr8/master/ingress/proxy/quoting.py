@@ -11,7 +11,10 @@ from __future__ import annotations
 
 import re
 import warnings
+from collections.abc import Iterator
 from functools import lru_cache
+from itertools import islice, takewhile
+from typing import Any
 from urllib.parse import quote, unquote
 
 from orchestr8.util.addresses import parse_address, parse_network
@@ -53,7 +56,8 @@ _VARIABLE_FETCHES = {
     "binary_remote_addr": "src",
 }
 _NAMED_VARIABLE_FETCHES = {"http": "req.fhdr", "cookie": "req.cook", "arg": "url_param"}
-_REGEX_STEPS = "(*LIMIT_MATCH=100000)"  # runaway backtracking counts as no match
+_REGEX_STEPS = 100_000
+_PREFIX_CHARS_MAX = 64
 
 
 class InvalidProxyValue(ValueError):
@@ -193,12 +197,27 @@ def new_path(text: str, *, groups: bool = False, rest: str = "") -> str:
     return _quoted((re.sub(r"\$([1-9])", r"\\\1", encoded) if groups else encoded) + rest)
 
 
-@lru_cache(maxsize=_CHARS_MAX)
-def regex(text: str, *, or_anything: bool = False) -> str:
-    """Quote a regular expression, anchored to match the whole text.
+def regex(text: str, limit: tuple[int, int] | None = None, *, or_anything: bool = False) -> str:
+    """Quote a regular expression, anchored to match the whole text. ``regex_budget.py`` chooses the ``limit``.
 
-    With ``or_anything``, the result fails to match only if the expression exceeds the step limit.
+    A text that exceeds the length or steps in ``limit`` does not match. With ``or_anything``, every other text does.
     """
+    _parse_regex(text)
+    steps, guard = (limit[1], f"(?!(?s:.{{{limit[0] + 1}}}))") if limit else (_REGEX_STEPS, "")
+    return _quoted(f"(*LIMIT_MATCH={steps})^{guard}(?:(?s:{text})\\z{'|' * or_anything})")
+
+
+def regex_prefix(text: str) -> str:
+    """Return lowercase text with which every match of a regular expression begins, or "" if it is invalid."""
+    try:
+        return _parse_regex(text)
+    except InvalidProxyValue:
+        return ""
+
+
+@lru_cache(maxsize=_CHARS_MAX)
+def _parse_regex(text: str) -> str:
+    """Validate a regular expression, and return its literal prefix."""
     word(text)
     position, size = 0, len(text)
     while position < len(text):
@@ -215,16 +234,25 @@ def regex(text: str, *, or_anything: bool = False) -> str:
     try:
         with warnings.catch_warnings(action="ignore"):
             # Only parse it: compiling takes ten times as long for case-insensitive character classes.
-            re._parser.parse(text)  # type: ignore[attr-defined]
+            parsed = re._parser.parse(text)  # type: ignore[attr-defined]
     except re.error as error:
         raise InvalidProxyValue(text, f"is not a valid regular expression: {error.msg}") from None
-    return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z" + ("|^" if or_anything else ""))
+    return "".join(islice(takewhile(bool, _literals(parsed)), _PREFIX_CHARS_MAX)).lower()
+
+
+def _literals(parsed: Any) -> Iterator[str]:
+    """Yield each literal character of a parsed expression, and "" for any other part except an anchor."""
+    for kind, value in parsed:
+        if kind.name == "SUBPATTERN":
+            yield from _literals(value[-1])
+        elif kind.name != "AT":
+            yield chr(value) if kind.name == "LITERAL" else ""
 
 
 def origin(text: str) -> str:
-    """Quote a regular expression for an origin in which ``*`` matches any part of the host."""
+    """Return an unquoted regular expression for an origin in which ``*`` matches any part of the host."""
     word(text)
-    return regex("(?i)" + (".+" if text == "*" else "[^/]+".join(re.escape(part) for part in text.split("*"))))
+    return "(?i)" + (".+" if text == "*" else "[^/]+".join(re.escape(part) for part in text.split("*")))
 
 
 def _quoted(text: str) -> str:
