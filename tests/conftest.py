@@ -10,7 +10,7 @@ import gc
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 import structlog
@@ -21,6 +21,7 @@ from trio._core import _run as trio_run
 
 from tests import ROOT
 from tests.kubernetes.server import Server
+from tests.simulation import steady
 from tests.support.errors import UnexpectedErrors, recording_errors
 from tests.support.go import QUICK_START
 from tests.support.isolation import IsolationError, isolate
@@ -93,14 +94,7 @@ def unexpected_errors() -> Iterator[UnexpectedErrors]:
 
 @pytest.fixture
 def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run the work of threads in the event loop. A virtual clock would jump to a timeout while a real thread works."""
-
-    async def run_inline(work: Callable[..., object], *arguments: object, **_options: object) -> object:
-        await trio.lowlevel.checkpoint()
-        return work(*arguments)
-
-    monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
-    monkeypatch.setattr("trio._path.run_sync", run_inline)  # trio.Path has its own reference
+    steady.inline_threads(monkeypatch)
 
 
 @pytest.fixture

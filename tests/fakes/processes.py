@@ -38,7 +38,7 @@ class Process:
     ) -> None:
         self.argv = tuple(argv)
         self._env = env
-        self._write, self._append = write, append
+        self.write, self._append = write, append
         self._trap: str | None = None
         self._input = bytearray()
         self._input_ended = trio.Event()
@@ -90,10 +90,10 @@ class Process:
                 channel = "stderr" if rest.endswith(">&2") else "stdout"
                 text = re.sub(r"\$(\w+)", lambda match: self._env.get(match[1], ""), rest.removesuffix(">&2").strip())
                 text, _, path = text.partition(" >> ")
-                (self._append if path else self._write)(path or channel, text.encode() + b"\n")
+                (self._append if path else self.write)(path or channel, text.encode() + b"\n")
             case "cat":
                 await self._input_ended.wait()
-                self._write("stdout", bytes(self._input))
+                self.write("stdout", bytes(self._input))
             case "sleep":
                 await trio.sleep(float(rest))
             case "exit":

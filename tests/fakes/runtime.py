@@ -59,6 +59,7 @@ VERB_SECONDS = {
 _EVENTS_BUFFER = 1024
 
 Fail = Callable[[str], Exception | None]
+ReplaceProcess = Callable[[Sandbox, ContainerSpec, Process], Process]
 
 
 class _Container:
@@ -78,6 +79,7 @@ class FakeRuntime:
     If ``available`` is False, every call fails. If ``hangs`` is set, every call times out. ``delay_seconds(verb)`` adds
     latency to a call. ``images.here`` holds the images on the host, and ``images.registry`` those that can be pulled
     (None for all). ``append_to_mount`` receives what a container's process appends to a file in a mount.
+    ``replace_process`` can substitute a model for any process that starts in a container, including those of ``exec``.
     """
 
     def __init__(self, nursery: trio.Nursery, clock: Clock, random: Random) -> None:
@@ -86,6 +88,7 @@ class FakeRuntime:
         self.delay_seconds: Callable[[str], float] = lambda verb: 0.0
         self.fail: Fail = lambda verb: None
         self.append_to_mount: Callable[[str, bytes], None] = lambda source, data: None
+        self.replace_process: ReplaceProcess = lambda sandbox, spec, process: process
         self.all_pods_limits = ResourceLimits()
         self._nursery = nursery
         self._clock = clock
@@ -216,6 +219,7 @@ class FakeRuntime:
         if argv and "nope" in argv[0]:
             raise RuntimeFailed(f"executable file `{argv[0]}` not found in $PATH: No such file or directory")
         process = Process(argv, container.spec.env, self._writer(container), self._appender(container))
+        process = self.replace_process(self._sandboxes[container.sandbox_id], container.spec, process)
         container.process, container.ended = process, trio.Event()
         container.state = msgspec.structs.replace(
             container.state, phase=ContainerPhase.RUNNING, started_at=self._clock.now(), pid=self._pid()
@@ -292,7 +296,8 @@ class FakeRuntime:
         if container.process is None:
             raise RuntimeFailed(f"container {container_id} is not running")
         async with trio.open_nursery() as nursery:
-            session = FakeExec(spec, container.spec)
+            session, sandbox = FakeExec(spec, container.spec), self._sandboxes[container.sandbox_id]
+            session.process = self.replace_process(sandbox, container.spec, session.process)
             nursery.start_soon(session.live)
             yield session
             nursery.cancel_scope.cancel()

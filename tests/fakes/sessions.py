@@ -64,7 +64,7 @@ class FakeExec(_Screen):
     def __init__(self, spec: ExecSpec, container: ContainerSpec) -> None:
         super().__init__()
         self._missing = bool(spec.command) and "nope" in spec.command[0]
-        self._process = Process(spec.command, container.env, self._write)
+        self.process = Process(spec.command, container.env, self._write)
         self._code = trio.Event()
         self._exit_code = 0
         self._started_at = trio.current_time()
@@ -75,16 +75,16 @@ class FakeExec(_Screen):
                 self._write("stderr", b"executable file not found\n")
                 self._exit_code = EXIT_CODE_NOT_FOUND
             else:
-                self._exit_code = await self._process.run()
+                self._exit_code = await self.process.run()
             self._code.set()
 
     async def send(self, data: bytes) -> None:
         await trio.lowlevel.checkpoint()
-        self._process.feed(data)
+        self.process.feed(data)
 
     async def send_eof(self) -> None:
         await trio.lowlevel.checkpoint()
-        self._process.feed_eof()
+        self.process.feed_eof()
 
     async def exit_code(self) -> int:
         await self._code.wait()

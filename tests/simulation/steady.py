@@ -14,6 +14,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+import pytest
 import trio
 from trio._core import _run as trio_run
 from trio.testing import MockClock
@@ -49,6 +50,17 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
         gc.enable()
         factories.update(sets)
         del trio_run.id  # type: ignore[attr-defined]
+
+
+def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run the work of threads in the event loop. A virtual clock would jump to a timeout while a real thread works."""
+
+    async def run_inline(work: Callable[..., object], *arguments: object, **_options: object) -> object:
+        await trio.lowlevel.checkpoint()
+        return work(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
+    monkeypatch.setattr("trio._path.run_sync", run_inline)  # trio.Path has its own reference
 
 
 def _in_order_of_coming() -> Callable[[object], int]:

@@ -26,6 +26,7 @@ from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.context import MasterContext
+from orchestr8.master.ingress.acme.client import WebClient
 from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
@@ -43,6 +44,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.context import AgentSettings
+from orchestr8.worker.agent.node.builds.service import BuildTools
 from tests.fakes.host import FakeHost
 from tests.fakes.names import FakeNames
 from tests.fakes.network import FakeNetwork
@@ -156,6 +158,7 @@ class SimMaster:
             instruments=world.instruments(self.name),
             trust_storage=self.keys,
             inbox=world.inbox("master", self.name),
+            web=world.web,
             deliver=world.deliver,
             read_commit=world.read_commit,
             reboot_reason=self._read_reboot_reason,
@@ -215,6 +218,7 @@ class SimWorker:
         self.runtime = FakeRuntime(world.nursery, world.clock, world.random)
         self.kernel = FakeNetwork()
         self.host_services: list[RpcService] = []
+        self.build_tools: BuildTools | None = None
         self.has_power = True
         self.is_starved = False  # its processes are unresponsive, but the kernel still responds
         self.host.reaches = functools.partial(world.reaches, name)
@@ -256,6 +260,7 @@ class SimWorker:
                 random=world.random,
                 host_services=[*([host_service(inbox)] if inbox else []), *self.host_services],
                 instruments=world.instruments(self.name),
+                build_tools=self.build_tools,
             )
 
     async def kill(self) -> None:
@@ -281,6 +286,7 @@ class World:
         self.seed = seed
         self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
         self.inbox: Callable[[str, str], UpgradeHost | None] = lambda role, name: None  # for `upgrade`
+        self.web: WebClient | None = None  # without it, no certificates are issued
         self.deliver: Deliver | None = None  # for notifications
         self.read_commit: ReadCommit | None = None  # for git sources
         self.random = Random(seed)

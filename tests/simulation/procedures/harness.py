@@ -55,12 +55,14 @@ class SimulatedCluster(Operator):
         super().__init__(world, home, monkeypatch)
         self.storage = SimStorage(world, monkeypatch)
         self.kills = 0
+        self.on_step: Callable[[], None] = lambda: None
         self._steps_left: int | None = None
         self._dead: list[SimMaster] = []
         propose = FencedStore.propose
 
         async def propose_and_count(store: FencedStore, txn: Txn) -> Result:
             result = await propose(store, txn)
+            self.on_step()
             await self._count_step()
             return result
 
@@ -70,7 +72,7 @@ class SimulatedCluster(Operator):
     def view(self) -> View:
         return queries.view_of(self.world)
 
-    def pods(self, prefix: str = "", namespace: str = "default") -> list[Pod]:
+    def pods(self, prefix: str = "", namespace: str | None = "default") -> list[Pod]:
         """Return the pods whose names have the prefix, unless they are terminating."""
         pods = self.view.list(Pod, namespace)
         return [each for each in pods if each.metadata.name.startswith(prefix) and not each.metadata.deletion_timestamp]
@@ -91,6 +93,10 @@ class SimulatedCluster(Operator):
         for each in operations_in(store.view()):
             if each.name not in known and not each.is_automatic:
                 line = f"rollout follow {each.name} -n {each.namespace}"
+        return await super().attempt(line, stdin)
+
+    async def attempt_once(self, line: str, stdin: str = "") -> click.testing.Result:
+        """Run a command, and neither follow nor repeat it if its master dies."""
         return await super().attempt(line, stdin)
 
     async def fail(self, line: str, exit_code: int = 1) -> str:
@@ -170,12 +176,21 @@ class SimulatedCluster(Operator):
 
 
 @asynccontextmanager
-async def simulated_cluster(home: Path, seed: int = FIRST_SEED + 1) -> AsyncIterator[SimulatedCluster]:
-    """Run a cluster for the duration of the block. ``home`` receives the files of the command line."""
+async def simulated_cluster(
+    home: Path,
+    seed: int = FIRST_SEED + 1,
+    masters: int = 3,
+    prepare: Callable[[SimulatedCluster, pytest.MonkeyPatch], object] = lambda cluster, monkeypatch: None,
+) -> AsyncIterator[SimulatedCluster]:
+    """Run a cluster for the duration of the block.
+
+    ``home`` receives the files of the command line. ``prepare`` is called before any host starts.
+    """
     with pytest.MonkeyPatch.context() as monkeypatch:
         async with trio.open_nursery() as nursery:
-            world = World(seed, nursery, masters=3, workers=2)
+            world = World(seed, nursery, masters=masters, workers=2)
             cluster = SimulatedCluster(world, home, monkeypatch)
+            prepare(cluster, monkeypatch)
             await world.start()
             await cluster.wait_for("a master has set up the cluster", lambda: key_sync.may_publish(cluster.view))
             await _publish_recovery_key(world)

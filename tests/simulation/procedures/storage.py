@@ -6,8 +6,8 @@ A volume holds one log. Each ``echo TEXT >> FILE`` of a pod appends a line, to w
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
+from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -18,7 +18,7 @@ import trio
 
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
@@ -29,20 +29,20 @@ from tests.fakes.volumes import FakeVolumes, NoDisks
 from tests.simulation.cluster.queries import view_of
 from tests.simulation.cluster.world import World
 
-_COPY_SECONDS = 1.5
 _DISK = FreeSpace(total_bytes=100 << 30, available_bytes=50 << 30)
 
 
 class _Snapshots(NoDisks):
-    def __init__(self, volumes: FakeVolumes, clock: Clock) -> None:
+    def __init__(self, volumes: _Volumes, clock: Clock) -> None:
         self._volumes, self._clock = volumes, clock
         self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
+        self.restored: list[list[str]] = []
 
     async def clone(self, request: CloneRequest) -> FileNotes:
         data = (
             self.taken[request.source, request.snapshot][1] if request.snapshot else self._volumes.data[request.source]
         )
-        await trio.sleep(_COPY_SECONDS)
+        await trio.sleep(self._volumes.copy_seconds)
         self._volumes.data.setdefault(request.name, data)
         return FileNotes()
 
@@ -66,6 +66,7 @@ class _Snapshots(NoDisks):
     async def roll_back(self, snapshot: SnapshotReference) -> None:
         await trio.sleep(0.1)
         self._volumes.data[snapshot.volume] = self.taken[snapshot.volume, snapshot.id][1]
+        self.restored.append(self._volumes.data[snapshot.volume].decode().splitlines())
 
     @asynccontextmanager
     async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
@@ -76,6 +77,14 @@ class _Volumes(FakeVolumes):
     def __init__(self, node: str, clock: Clock) -> None:
         super().__init__()
         self.root, self.disks = f"/fake/{node}", _Snapshots(self, clock)
+        self.copy_seconds, self.transfer_seconds = 1.5, 0.0
+
+    @asynccontextmanager
+    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
+        async with super().read(name, on_notes) as pieces:
+            data = b"".join([piece async for piece in pieces])
+        async with aclosing(_trickle(data, self.transfer_seconds)) as slowly:
+            yield slowly
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
@@ -90,15 +99,22 @@ class _Volumes(FakeVolumes):
         return _DISK, {}
 
 
+async def _trickle(data: bytes, seconds: float) -> AsyncGenerator[bytes, None]:
+    starts = range(0, len(data), len(data) // 8 + 1)
+    for start in starts:
+        await trio.sleep(seconds / len(starts))
+        yield data[start : start + starts.step]
+
+
 class _Restic:
     """One repository, as one node sees it."""
 
-    def __init__(self, backups: list[tuple[BackupRecord, bytes]], volumes: FakeVolumes, clock: Clock) -> None:
+    def __init__(self, backups: list[tuple[BackupRecord, bytes]], volumes: _Volumes, clock: Clock) -> None:
         self._backups, self._volumes, self._clock = backups, volumes, clock
 
     async def back_up(self, directory: Path, *, on_progress: object, **fields: Any) -> BackupRecord:
         data = self._volumes.data[directory.name]
-        await trio.sleep(_COPY_SECONDS)
+        await trio.sleep(self._volumes.copy_seconds)
         record = BackupRecord(id=f"{len(self._backups):08x}", at=self._clock.now(), size_bytes=len(data), **fields)
         self._backups.append((record, data))
         return record
@@ -108,7 +124,7 @@ class _Restic:
         return [record for record, _ in self._backups]
 
     async def restore(self, backup_id: str, directory: Path, *, on_progress: object) -> FileNotes:
-        await trio.sleep(_COPY_SECONDS)
+        await trio.sleep(self._volumes.copy_seconds)
         (self._volumes.staged[str(directory)],) = (data for record, data in self._backups if record.id == backup_id)
         return FileNotes()
 
@@ -122,19 +138,27 @@ class SimStorage:
     """Create it before the world starts.
 
     ``writes`` lists every line that a pod has written, and ``backups`` the records and data of each repository.
+    ``restored_snapshots`` lists the lines of each snapshot to which a volume was rolled back.
     """
 
     def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
         self.writes: list[str] = []
         self.backups: dict[str, list[tuple[BackupRecord, bytes]]] = defaultdict(list)
+        self.restored_snapshots: list[list[str]] = []
         self._world = world
         self._volumes = {name: _Volumes(name, world.clock) for name in world.workers}
         for name, worker in world.workers.items():
             worker.host.volumes, worker.runtime.append_to_mount = self._volumes[name], self._append
+            self._volumes[name].disks.restored = self.restored_snapshots
         package = "orchestr8.worker.agent.storage"
         monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
         monkeypatch.setattr(f"{package}.backups.try_restore", AsyncMock(return_value=TrialReport()))
         monkeypatch.setattr(f"{package}.snapshots.summarize_changes", lambda *paths: ChangeSummary(modified=1))
+
+    def slow_down(self, seconds: float) -> None:
+        """Make every copy of a volume take this long."""
+        for volumes in self._volumes.values():
+            volumes.copy_seconds = volumes.transfer_seconds = seconds
 
     def volume(self, claim: str, namespace: str = "default") -> PersistentVolume:
         view = view_of(self._world)
