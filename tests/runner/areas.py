@@ -48,7 +48,7 @@ AREAS = {
         "master/drain master/nodes master/hosts worker/*.py worker/agent/masters worker/agent/node cli/verbs/drain.py",
         "simulation/advice simulation/cluster integration/worker/*.py integration/cli/verbs/test_drain.py "
         "integration/worker/agent/node integration/master/test_reboot_check.py "
-        "simulation/procedures/test_drain.py cluster/test_hosts.py cluster/test_worker*.py",
+        "simulation/procedures/test_drain.py simulation/combinations cluster/test_hosts.py cluster/test_worker*.py",
         "main_job power slow_host",
     ),
     "agent": Area(
@@ -70,14 +70,14 @@ AREAS = {
     ),
     "proxy": Area(
         "master/ingress master/controllers/network/request_holds.py",
-        "integration/master/ingress cluster/ingress cluster/test_traffic.py",
+        "integration/master/ingress simulation/combinations cluster/ingress cluster/test_traffic.py",
         "main_job",
     ),
     "certificates": Area("master/ingress/acme cli/verbs/cert_dns.py", "install/test_dns_certificates.py"),
     "releases": Area(
         "master/app_releases master/operations cli/deployment cli/app_releases.py cli/release_source.py "
         "cli/verbs/deploy.py cli/verbs/rollback.py manifests/*.py",
-        "simulation/operations simulation/procedures integration/cli/test_app_releases.py "
+        "simulation/operations simulation/procedures simulation/combinations integration/cli/test_app_releases.py "
         "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
         "cluster/test_app_releases.py",
     ),
@@ -100,7 +100,7 @@ AREAS = {
         "worker/agent/volumes worker/agent/host/volumes",
         "simulation/operations simulation/replication integration/master/storage integration/worker/agent/volumes "
         "integration/cli/verbs/test_volume_*.py cluster/volumes cluster/data/test_[rst]*.py "
-        "cluster/data/test_confinement.py simulation/procedures",
+        "cluster/data/test_confinement.py simulation/procedures simulation/combinations",
         "storage nfs replicated",
     ),
     "backups": Area(
@@ -112,7 +112,7 @@ AREAS = {
         "master/clones master/databases manifests/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
-        "cluster/ingress/test_database_upgrade.py simulation/procedures/test_volumes.py",
+        "cluster/ingress/test_database_upgrade.py simulation/procedures/test_volumes.py simulation/combinations",
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",

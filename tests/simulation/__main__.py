@@ -1,7 +1,7 @@
 """Replay one seed (`python -m tests.simulation replica 17 [--story]`) or run many (`... --seeds 500 [--from 0]`).
 
 Without a level, all levels run: every seed at the replica and replication levels, a tenth as many at the store
-level, and a twentieth as many at the cluster level.
+level, and a twentieth as many at the cluster and combinations levels.
 """
 
 from __future__ import annotations

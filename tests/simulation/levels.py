@@ -4,6 +4,7 @@
 - store: complete stores, including the driver, RPC and files.
 - cluster: masters with controllers and the scheduler, and workers with pods.
 - replication: the decisions about a replicated volume, against a model of DRBD.
+- combinations: concurrent commands on a whole cluster, while a client writes to its sites.
 
 Each level turns a seed into one deterministic run.
 """
@@ -15,6 +16,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from tests.simulation.cluster import run as clusters
+from tests.simulation.combinations import run as combinations
 from tests.simulation.raft import stores
 from tests.simulation.replica import world as replicas
 from tests.simulation.replication import run as volumes
@@ -39,5 +41,7 @@ LEVELS: dict[str, Callable[[int], Life]] = {
     "store": stores.run,
     "cluster": clusters.simulate,
     "replication": volumes.run,
+    "combinations": combinations.simulate,
 }
-SHARES = {"replica": 1, "store": 10, "cluster": 20, "replication": 1}  # slower levels run only one in this many seeds
+# Slower levels run only one in this many seeds.
+SHARES = {"replica": 1, "store": 10, "cluster": 20, "replication": 1, "combinations": 20}

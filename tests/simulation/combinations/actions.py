@@ -1,0 +1,391 @@
+"""Everything that an owner or a timer can do, and the crashes.
+
+To add an action, write a function with ``@action``. Each parameter of the decorator lists the choices for one
+argument, starting with the simplest, which shrinking prefers. Use ``owner.expect`` to say what a success means. Only an
+injected fault or an explicit order to stop may use ``owner.excusing``; docs/development/testing.md lists them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import json
+import re
+from collections.abc import Awaitable, Callable, Iterator
+from typing import NamedTuple
+
+import trio
+
+from orchestr8.api import operation as operations
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.combinations.owner import NAMESPACE, Discard, Owner
+from tests.simulation.combinations.programs import BUG, DATABASE, Version
+from tests.simulation.combinations.proxies import NO_POD
+from tests.simulation.combinations.sites import Site
+
+APPS, STORES, NODES = ("shop", "wiki"), ("shop", DATABASE), ("w1", "w2")
+WORKLOADS = (*APPS, DATABASE)
+CHANGES = ("good", "adds", "breaks", "crash", "500", "migration", "breaks+500")  # migrations and flaws of a Version
+OPERATIONS = ("deploy", "move", "restore", "upgrade-database", "clone", "drain", "reboot")
+SECONDS = ("5", "20", "45")
+
+
+class Action(NamedTuple):
+    perform: Callable[..., Awaitable[None]]
+    choices: tuple[tuple[str, ...], ...]
+    weight: int
+    follows: tuple[str, ...]
+    is_crash: bool
+
+
+ACTIONS: dict[str, Action] = {}
+
+
+def action(
+    *choices: tuple[str, ...], weight: int = 1, follows: tuple[str, ...] = (), is_crash: bool = False
+) -> Callable:
+    """Register an action. If it does little by itself, ``follows`` lists actions of which one is put before it."""
+
+    def register(perform: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
+        ACTIONS[perform.__name__.replace("_", "-")] = Action(perform, choices, weight, follows, is_crash)
+        return perform
+
+    return register
+
+
+# -- applications --
+
+
+@contextlib.contextmanager
+def _releasing(owner: Owner, app: str, change: str) -> Iterator[Version]:
+    """A version that cannot serve is an injected fault for its own site, from its first start until it is undone."""
+    words = change.split("+")
+    flaw, migration = (next((w for w in words if w in kinds), "") for kinds in (CHANGES[3:], CHANGES[1:3]))
+    version = owner.images.new_version(app, flaw, migration)
+    owner.has_risked_schema |= version.drops_columns
+
+    def is_caused_by_flaw(site: Site, outcome: str) -> bool:
+        return bool(flaw) and version.has_started and site is owner.site(app) and outcome in (NO_POD, BUG)
+
+    with owner.excusing(is_caused_by_flaw):
+        yield version
+
+
+def _is_released(owner: Owner, version: Version) -> bool:
+    deployment, site = owner.deployment(version.app), owner.site(version.app)
+    if site.is_deleted or owner.version(version.app) is not version:
+        return site.is_deleted
+    serves = any(each.version is version for each in owner.programs.listeners()) and not version.flaw
+    return not deployment.spec.replicas or (serves and owner.suits_schema(site))
+
+
+def _says_down(report: str) -> bool:
+    return "down" in re.findall(r"\w+", report)
+
+
+def _check_undo(owner: Owner, app: str, report: str) -> None:
+    report, site = " ".join(report.split()), owner.site(app)
+    if "The previous version is" not in report or _says_down(report) or site.is_deleted:
+        return
+    if any(each.spec.type in (operations.RELEASE, operations.RESTORE) for each in owner.unfinished()):
+        return  # the next one may have changed the site already
+    if not owner.suits_schema(site) or owner.version(app).flaw:
+        owner.report("untrue report: the previous version is running", report[-300:])
+
+
+@action(APPS, CHANGES, weight=5)
+async def deploy(owner: Owner, app: str, change: str) -> None:
+    if owner.site(app).is_deleted:
+        return
+    with _releasing(owner, app, change) as version:
+        line = f"deploy --image {owner.images.publish(version)} --name {app}"
+        result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
+    _check_undo(owner, app, result.output)
+
+
+@action(CHANGES, weight=2)
+async def push(owner: Owner, change: str) -> None:
+    """Push to the branch that the shop follows. The cluster finds the commit by polling."""
+
+    def find_release() -> operations.Operation | None:
+        releases = operations_in(owner.cluster.view, NAMESPACE)
+        return next((each for each in releases if each.status.change_cause.startswith(f"{version.number:07d}")), None)
+
+    with _releasing(owner, "shop", change) as version:
+        owner.images.commit(version)
+        await trio.sleep(12)
+        while (release := find_release()) is None and owner.unfinished():  # noqa: ASYNC110 - time is virtual
+            await trio.sleep(0.5)
+        if release is not None and not release.is_finished:
+            line = f"rollout follow {release.name}"
+            result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
+            _check_undo(owner, "shop", result.output)
+
+
+@action(APPS, follows=("deploy",))
+async def roll_back(owner: Owner, app: str) -> None:
+    await owner.attempt(f"rollout undo deploy/{app}")
+
+
+@action(follows=("deploy", "push"))
+async def roll_back_with_data(owner: Owner) -> None:
+    restored = owner.cluster.storage.restored_snapshots
+    owner.has_risked_schema, known = True, len(restored)
+    owner.discards += (discards := [Discard(store, set()) for store in STORES])
+    result = await owner.expect(
+        "rollback deploy/shop --with-data --yes",
+        lambda: restored[known:] and owner.suits_schema(owner.site("shop")),
+        operations.ROLLBACK,
+    )
+    until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.ROLLBACK]
+    for each in discards:
+        points = [set(lines) for lines in restored[known:] if _is_database(lines) == (each.store == DATABASE)]
+        each.kept, each.until = (set.intersection(*points), until) if points else (set(), 0)
+
+
+def _is_database(lines: list[str]) -> bool:
+    return bool(lines) and lines[0].startswith("version ")
+
+
+@action(WORKLOADS, ("2", "0", "3"), SECONDS[:2])
+async def scale(owner: Owner, name: str, replicas: str, seconds: str) -> None:
+    """Scale a workload, and later back. Zero is an order to stop its site, or all sites if it is the database."""
+
+    def is_stopped(site: Site, outcome: str) -> bool:
+        return replicas == "0" and site.namespace == NAMESPACE and name in (site.app, DATABASE)
+
+    with owner.excusing(is_stopped):
+        if not (await owner.attempt(f"scale deploy/{name} --replicas {replicas}")).exit_code:
+            await trio.sleep(int(seconds))
+            await owner.insist(f"scale deploy/{name} --replicas 1", unless=lambda: not owner.deployment(name))
+
+
+@action(WORKLOADS)
+async def edit(owner: Owner, name: str) -> None:
+    await owner.attempt(f"set env deploy/{name} EDITED_AT={trio.current_time():.0f}")
+
+
+@action(weight=2, follows=("upgrade-database",))
+async def reapply_database(owner: Owner) -> None:
+    """Apply the saved manifest of the database. The owner knows that it is outdated once its claim is gone."""
+    claim = json.loads(owner.database_manifest)["spec"]["template"]["spec"]["volumes"][0]["persistentVolumeClaim"]
+    if owner.has_claim(claim["claimName"]):
+        await owner.attempt("apply -f -", owner.database_manifest)
+
+
+@action(WORKLOADS)
+async def delete_pod(owner: Owner, name: str) -> None:
+    """This is an order to stop only if the pod is tied to a node that the owner has cordoned."""
+
+    def cannot_return(site: Site, outcome: str) -> bool:
+        return site.namespace == NAMESPACE and name in site.stores and node in was_cordoned
+
+    pods = [each for each in owner.cluster.pods(f"{name}-") if each.is_ready and each.metadata.labels]
+    if not pods:
+        return
+    node, was_cordoned = pods[0].spec.node_name, set()
+    with owner.excusing(cannot_return):
+        was_cordoned |= _cordoned(owner)
+        await owner.attempt(f"delete pod {pods[0].metadata.name} --wait=false")
+        for _ in range(10):  # until the replacement is scheduled
+            was_cordoned |= _cordoned(owner)
+            await trio.sleep(0.5)
+        await owner.wait_until(lambda: node not in _cordoned(owner))
+
+
+@action()
+async def delete_wiki(owner: Owner) -> None:
+    owner.site("wiki").is_deleted = True
+    await owner.insist("delete ingress/wiki service/wiki deploy/wiki --ignore-not-found")
+
+
+# -- data --
+
+
+@action(STORES, weight=4)
+async def move(owner: Owner, store: str) -> None:
+    claim, target = owner.claim(store), next(each for each in NODES if each != owner.node(store))
+    line = f"volume move {claim} --to {target} --stop-pods"
+    await owner.expect(line, lambda: owner.node(store) == target, operations.MOVE)
+
+
+@action(STORES)
+async def back_up(owner: Owner, store: str) -> None:
+    backups, started_at = owner.backups(store), trio.current_time()
+    known = len(backups)
+
+    def has_every_write(data: bytes) -> bool:
+        sites = (each for each in owner.sites if each.namespace == NAMESPACE and store in each.stores)
+        return not any(owner.missing_writes(each, store, data.decode().splitlines(), started_at) for each in sites)
+
+    await owner.expect(
+        f"volume backup {owner.claim(store)}", lambda: any(has_every_write(data) for _, data in backups[known:])
+    )
+
+
+@action(STORES)
+async def schedule_backups(owner: Owner, store: str) -> None:
+    """Let the timer back up a volume once or twice."""
+    claim = owner.claim(store)
+    await owner.attempt(f"annotate pvc/{claim} --overwrite 'orchestr8.io/backup-schedule=* * * * *'")
+    await trio.sleep(60)
+    await owner.attempt(f"annotate pvc/{claim} orchestr8.io/backup-schedule-")
+
+
+@action(STORES, weight=2)
+async def restore(owner: Owner, store: str) -> None:
+    if not owner.backups(store):
+        return
+    record, data = owner.backups(store)[-1]
+    lines, owner.has_risked_schema = data.decode().splitlines(), owner.has_risked_schema or store == DATABASE
+    known = _writes_in([*owner.read(store), *lines])
+    owner.discards.append(discard := Discard(store, set(lines)))
+    line = f"volume restore {owner.claim(store)} --from {record.id} --yes"
+    result = await owner.expect(line, lambda: known & set(owner.read(store)) == _writes_in(lines), operations.RESTORE)
+    discard.until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.RESTORE]
+    broken = [each.host for each in owner.live_sites() if each.namespace == NAMESPACE and not owner.suits_schema(each)]
+    if store == DATABASE and broken and not (result.exit_code or owner.unfinished() or _says_down(result.output)):
+        owner.report("untrue success: the restored database does not suit a site", ", ".join(broken))
+
+
+def _writes_in(lines: list[str]) -> set[str]:
+    return {each for each in lines if not each.startswith(("column ", "version "))}
+
+
+@action(weight=2)
+async def upgrade_database(owner: Owner) -> None:
+    version = int(owner.claim(DATABASE)[-2:]) + 1
+
+    def is_upgraded() -> bool:
+        lines = owner.read(DATABASE)
+        return lines[:1] == [f"version {version}"] and "closed" not in lines
+
+    await owner.expect(f"database upgrade {DATABASE} --to {version}", is_upgraded, operations.DATABASE_UPGRADE)
+
+
+@action(("keep", "delete"))
+async def clone(owner: Owner, fate: str) -> None:
+    """Copy the namespace. The copy of the shop becomes a site, with the writes that it has inherited."""
+    original, started_at = owner.site("shop"), trio.current_time()
+    owner.world.happened["clones"] += 1
+    copy = Site("shop", f"copy{owner.world.happened['clones']}", has_volume=True)
+
+    def has_every_write() -> bool:
+        stores = ((each, owner.read(each, copy.namespace)) for each in copy.stores)
+        return not any(owner.missing_writes(original, *each, started_at) for each in stores)
+
+    result = await owner.expect(f"clone {NAMESPACE} {copy.namespace} --host {copy.host}", has_every_write)
+    if not result.exit_code:
+        owner.add_site(copy)
+    if fate == "delete" or result.exit_code:
+        await trio.sleep(5)
+        copy.is_deleted = True
+        await owner.insist(f"delete namespace {copy.namespace} --ignore-not-found")
+
+
+@action(("oldest", "newest"), ("cancel", "delete"), weight=3, follows=OPERATIONS)
+async def cancel(owner: Owner, which: str, how: str) -> None:
+    running = sorted(owner.unfinished(), key=lambda each: each.obj.metadata.created_seconds)
+    if not running:
+        return
+    chosen, owner.has_cancelled = running[0 if which == "oldest" else -1], True
+    if how == "delete":
+        await owner.attempt(f"delete operation {chosen.name} -n {chosen.namespace} --wait=false")
+        return
+    line = operations.operation_command("cancel", chosen.name, chosen.namespace).removeprefix("orchestr8 ")
+    result = await owner.attempt(line)
+    phases = {each.status.phase for each in operations_in(owner.cluster.view) if each.id == chosen.id}
+    is_late = phases == {operations.SUCCEEDED} and "already succeeded" in result.output
+    if not (result.exit_code or is_late or phases <= {operations.CANCELLED, operations.FAILED}):
+        owner.report("untrue success: cancel", f"{chosen.name} is {phases.pop()}: {result.output}")
+
+
+# -- hosts --
+
+
+def _cordoned(owner: Owner) -> set[str]:
+    return {each.metadata.name for each in owner.cluster.view.list(Node) if each.spec.unschedulable}
+
+
+def _is_empty(owner: Owner, node: str) -> bool:
+    pods = (each for each in owner.cluster.pods(namespace=None) if each.spec.node_name == node)
+    return all(each.has_finished or PROXY_LABEL in each.metadata.labels for each in pods)
+
+
+def _emptying(owner: Owner, node: str) -> contextlib.AbstractContextManager[None]:
+    """Emptying a node is an order to stop the sites that have the only copy of a volume there."""
+    stopped: set[Site] = set()
+
+    def is_tied_to_node(site: Site, outcome: str) -> bool:
+        if any(owner.node(each, site.namespace) == node for each in site.stores):
+            stopped.add(site)
+        return site in stopped
+
+    return owner.excusing(is_tied_to_node)
+
+
+@action(NODES, SECONDS, weight=3)
+async def cordon(owner: Owner, node: str, seconds: str) -> None:
+    await owner.attempt(f"cordon {node}")
+    await trio.sleep(int(seconds))
+    await owner.insist(f"uncordon {node}")
+
+
+@action(NODES, SECONDS[:2], weight=2)
+async def drain(owner: Owner, node: str, seconds: str) -> None:
+    with _emptying(owner, node):
+        await owner.expect(f"drain {node} --ignore-daemonsets", lambda: _is_empty(owner, node), "Drain")
+        await trio.sleep(int(seconds))
+        await owner.insist(f"uncordon {node}")
+
+
+@action(NODES)
+async def reboot(owner: Owner, node: str) -> None:
+    worker = owner.world.workers[node]
+    boot_id = worker.host.boot_id
+    with _emptying(owner, node):
+        await owner.expect(f"drain {node} --reboot", lambda: worker.host.boot_id != boot_id and worker.running, "Drain")
+        await owner.wait_until(lambda: node not in _cordoned(owner), seconds=120)
+
+
+@action(NODES)
+async def open_window(owner: Owner, node: str) -> None:
+    """Install updates on a host, and open the maintenance window. A host reboots only once in each."""
+    if owner.world.happened["actions: open-window"] > 1:
+        return
+    host, now = owner.world.workers[node].host, owner.world.clock.now()
+    host.updated_in_boot = boot_id = host.boot_id
+    with _emptying(owner, node):
+        await owner.insist(f"cluster maintenance set '{now:%a %H:%M}-{now + dt.timedelta(hours=1):%H:%M}'")
+        if not await owner.wait_until(lambda: host.boot_id != boot_id, seconds=240) and not owner.has_crashed:
+            drains = [each for each in operations_in(owner.cluster.view) if each.spec.type == "Drain"]
+            if not owner.has_cancelled:
+                owner.report("needs a person: the window did not reboot", "; ".join(d.status.message for d in drains))
+        await owner.wait_for_operations()
+
+
+@action(SECONDS[:2], is_crash=True)
+async def kill_leader(owner: Owner, seconds: str) -> None:
+    if not all(each.running for each in owner.world.masters.values()):
+        return  # the quorum would be lost
+    owner.has_crashed = True
+    with owner.excusing():
+        await owner.cluster.kill_leader()
+        await trio.sleep(int(seconds))
+        await owner.cluster.restart_masters()
+        await owner.wait_for_operations()
+
+
+@action(NODES, SECONDS, is_crash=True)
+async def cut_power(owner: Owner, node: str, seconds: str) -> None:
+    if not (worker := owner.world.workers[node]).running:
+        return
+    owner.has_crashed = True
+    with owner.excusing():
+        await worker.lose_power()
+        await trio.sleep(int(seconds))
+        await worker.start()
+        await trio.sleep(10)  # its pods start again, and the other nodes learn of that
+        await owner.wait_for_operations()

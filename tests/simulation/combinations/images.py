@@ -1,0 +1,130 @@
+"""The versions of the applications, and the registry, git server and builder through which they reach the nodes."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import msgspec
+import pytest
+import trio
+
+from orchestr8.api.images.builds import PAUSE_IMAGE, BuildParams, BuildResult, ImageDetails
+from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage
+from orchestr8.errors import BadRequest
+from orchestr8.master.sources.record import SourceSpec
+from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
+from orchestr8.worker.agent.host.base import HostFacts
+from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
+from orchestr8.worker.agent.pods.pod_task import PodTask
+from tests.fakes.blobs import FakeBlobs
+from tests.fakes.host import FakeHost
+from tests.simulation.combinations.programs import Version
+from tests.simulation.procedures.harness import SimulatedCluster
+
+PORT = 8000
+_BUILD_SECONDS = 4.0
+_DETAILS = ImageDetails(architecture="amd64", ports=(PORT,))
+
+
+def _digest(data: bytes) -> str:
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def _manifest(number: int) -> bytes:
+    return b'{"version": %d}' % number
+
+
+class Images:
+    """Create it before the world starts. Each application's repository has one branch, whose commit is a version."""
+
+    def __init__(self, cluster: SimulatedCluster, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.versions: list[Version] = []
+        self._cluster, self._home = cluster, home
+        self._branches: dict[str, Version] = {}
+        for worker in cluster.world.workers.values():
+            contexts = SimpleNamespace(of=lambda _, blobs=FakeBlobs(): blobs, remove_abandoned=lambda _: None)  # noqa: B008
+            worker.build_tools = BuildTools(None, SimpleNamespace(contexts=contexts, remove_workspace=lambda: None))
+            worker.runtime.images.add(PAUSE_IMAGE)
+        cluster.world.read_commit = AsyncMock(side_effect=AssertionError("no source has manifests"))
+        read_facts = FakeHost.facts
+
+        async def confine_builds(host: FakeHost) -> HostFacts:
+            return msgspec.structs.replace(await read_facts(host), confines_builds=True)
+
+        monkeypatch.setattr(FakeHost, "facts", confine_builds)
+        monkeypatch.setattr(BuildService, "_build", _build)
+        monkeypatch.setattr(BuildService, "_prune", AsyncMock(return_value=0))
+        monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
+        monkeypatch.setattr("orchestr8.master.app_releases.checkout.fetched_commit", self._fetch)
+        monkeypatch.setattr("orchestr8.master.app_releases.checkout.pack_commit", _pack)
+
+    def new_version(self, app: str, flaw: str = "", migration: str = "") -> Version:
+        """``migration`` is "adds" or "breaks" if the version needs a new column."""
+        number, earlier = len(self.versions), [each.column for each in self.versions if each.app == app]
+        column = earlier[-1] if earlier and not migration else f"c{number}"
+        self.versions.append(Version(app, number, column, flaw, drops_columns=migration == "breaks"))
+        return self.versions[-1]
+
+    def publish(self, version: Version) -> str:
+        """Put the version into the registry, and return its tag."""
+        return self._cluster.push(f"registry.test/{version.app}:v{version.number}")
+
+    def commit(self, version: Version) -> str:
+        """Push the version to its branch, and return the repository's URL."""
+        self._branches[url := f"https://git.test/{version.app}.git"] = version
+        return url
+
+    def find_version(self, image: str) -> Version | None:
+        if tag := re.match(r"registry\.test/\w+:v(\d+)", image):
+            return self.versions[int(tag[1])]
+        if pinned := re.match(r"registry\.test/\w+@", image):
+            published = next(iter(self._cluster.world.workers.values())).runtime.images.published
+            return self.find_version(published[pinned.string].image.names[0])
+        built = (each for each in self._cluster.view.list(LoadedImage) if image in each.spec.normalized_names)
+        digests = [each.spec.blobs[0].digest for each in built]
+        return next((each for each in self.versions if _digest(_manifest(each.number)) in digests), None)
+
+    async def _read_branch(self, spec: SourceSpec, *_: object) -> str:
+        await trio.sleep(0.1)
+        return commit_id(self._branches[spec.url])
+
+    @asynccontextmanager
+    async def _fetch(self, spec: SourceSpec, secret: object, guard: object, commit: str) -> AsyncIterator[tuple]:
+        await trio.sleep(0.3)
+        (directory := self._home / commit).mkdir(exist_ok=True)
+        yield directory, commit, "Change the application"
+
+
+def commit_id(version: Version) -> str:
+    return f"{version.number:07d}".ljust(40, "a")
+
+
+async def _pack(directory: Path, commit: str, *_: object) -> PackedContext:
+    await trio.Path(directory, ARCHIVE).write_bytes(data := commit.encode())
+    return PackedContext(
+        digest=_digest(data),
+        size_bytes=len(data),
+        files_digest=_digest(data),
+        dockerfile=f"FROM scratch\n# {commit[:7]}",
+        base_images=(),
+        rewrite="",
+        details=_DETAILS,
+    )
+
+
+async def _build(service: BuildService, request: BuildParams, task: PodTask, stream: object) -> BuildResult:
+    await trio.sleep(_BUILD_SECONDS)
+    if task.is_terminating:
+        raise BadRequest("the build pod was stopped: it was deleted")
+    number, blobs = int(request.dockerfile.rpartition("# ")[2]), []
+    for data in (_manifest(number), b"configuration %d" % number):
+        service._context.host.blobs.wholes[_digest(data)] = data
+        service._keep_blob(_digest(data))
+        blobs.append(ImageBlob(digest=_digest(data), size_bytes=len(data)))
+    return BuildResult(blobs=tuple(blobs), details=_DETAILS)

@@ -1,0 +1,176 @@
+"""Generate a scenario from a seed, and run a scenario against a cluster with two sites and a database."""
+
+from __future__ import annotations
+
+import functools
+import json
+import shlex
+import tempfile
+import zlib
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+
+import pytest
+import trio
+
+from orchestr8.rpc.methods.workers import HOST_CONTROL
+from orchestr8.rpc.service import RpcService
+from tests.simulation import steady
+from tests.simulation.cluster.world import SimWorker
+from tests.simulation.combinations import checks
+from tests.simulation.combinations.actions import ACTIONS
+from tests.simulation.combinations.images import PORT
+from tests.simulation.combinations.owner import NAMESPACE, Finding, Owner
+from tests.simulation.combinations.programs import DATABASE, RELEASE_COMMAND, WRONG_SCHEMA
+from tests.simulation.combinations.scenario import Scenario, Step
+from tests.simulation.combinations.sites import Site
+from tests.simulation.procedures.harness import SimulatedCluster, simulated_cluster
+from tests.simulation.story import Story, Violation
+
+_CRASH_SHARE = 0.25
+_COMMANDS_SECONDS = 480  # for all commands to return after the last one has started
+_BOOT_SECONDS = 10
+
+
+@dataclass
+class Outcome:
+    scenario: Scenario
+    findings: list[Finding]
+    story: Story
+    happened: Counter[str]
+
+    @property
+    def trace(self) -> int:
+        return zlib.crc32(self.story.text().encode())
+
+    def figures(self) -> Counter[str]:
+        return self.happened
+
+    def describe(self) -> str:
+        lines = [f"{each.kind}: {each.details}" for each in self.findings]
+        command = f".venv/bin/python -m tests.simulation.combinations {shlex.quote(str(self.scenario))}"
+        return "\n".join([*lines, f"To repeat it, or with --shrink to shorten it: {command}"])
+
+
+def generate(seed: int) -> Scenario:
+    random = Random(seed)
+    planned, crashes = ([name for name, each in ACTIONS.items() if each.is_crash == kind] for kind in (False, True))
+    names = []
+    for name in random.choices(planned, [ACTIONS[each].weight for each in planned], k=random.randint(3, 6)):
+        names += [random.choice(ACTIONS[name].follows), name] if ACTIONS[name].follows else [name]
+    if random.random() < _CRASH_SHARE:
+        names.insert(random.randint(1, len(names)), random.choice(crashes))
+    steps: list[Step] = []
+    for name in names:
+        waits = (random.randint(1, 20), "w"), (random.choice((0, 1, 2, 4, 8, 15)), "s")
+        wait, unit = random.choice(waits) if steps else (0, "s")
+        steps.append(Step(wait, unit, name, tuple(map(random.choice, ACTIONS[name].choices))))
+    return Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps))
+
+
+def simulate(seed: int) -> Outcome:
+    """Run one seed, or raise Violation."""
+    return check(generate(seed))
+
+
+def check(scenario: Scenario) -> Outcome:
+    """Run a scenario until its first finding, and raise that as a Violation."""
+    outcome = run(scenario, stops_at=lambda finding: True)
+    if outcome.findings:
+        raise Violation(f"\n{outcome.story.text(last=40)}\n{outcome.describe()}")
+    return outcome
+
+
+def run(scenario: Scenario, stops_at: Callable[[Finding], bool] = lambda finding: False) -> Outcome:
+    with tempfile.TemporaryDirectory() as home, pytest.MonkeyPatch.context() as monkeypatch:
+        steady.inline_threads(monkeypatch)
+        return steady.run(functools.partial(_life, scenario, Path(home), stops_at), scenario.seed)
+
+
+async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bool]) -> Outcome:
+    owners: list[Owner] = []
+
+    def prepare(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+        owners.append(Owner(cluster, scenario, home, monkeypatch))
+        for worker in cluster.world.workers.values():
+            control = functools.partial(_reboot_on_request, owners[0], worker)
+            worker.host_services.append(RpcService(HOST_CONTROL.answered_by(control)))
+
+    names = {each.action for each in scenario.steps}
+    masters = 3 if "kill-leader" in names else 1  # one costs half as much
+    async with simulated_cluster(home, scenario.seed, masters, prepare):
+        (owner,) = owners
+        await _set_up(
+            owner,
+            scenario,
+            follows_branch="push" in names,
+            has_backups=bool(names & {"back-up", "schedule-backups", "restore"}),
+        )
+        with trio.CancelScope() as scope, owner.excusing(functools.partial(_is_own_schema_mistake, owner)):
+            owner.on_finding = lambda finding: scope.cancel() if stops_at(finding) else None
+            if await _perform(owner, scenario):
+                await checks.check_end(owner)
+        return Outcome(scenario, list(owner.findings.values()), owner.world.story, owner.world.happened)
+
+
+def _is_own_schema_mistake(owner: Owner, site: Site, outcome: str) -> bool:
+    return outcome == WRONG_SCHEMA and owner.has_risked_schema
+
+
+async def _set_up(owner: Owner, scenario: Scenario, *, follows_branch: bool, has_backups: bool) -> None:
+    """Create the database, a shop with a volume, and a wiki without one."""
+    cluster, images = owner.cluster, owner.images
+    await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
+    sites = Site("shop", NAMESPACE, has_volume=True), Site("wiki", NAMESPACE, has_volume=False)
+    for site in sites:
+        version = images.new_version(site.app)
+        is_followed = follows_branch and site.app == "shop"
+        source = f"{images.commit(version)} --every 10s" if is_followed else f"--image {images.publish(version)}"
+        options = f"--host {site.host} --port {PORT} --database {DATABASE} --release-command {RELEASE_COMMAND}"
+        volume = "--volume /data:64Mi --storage-class disk" if site.has_volume else ""
+        await cluster.run(f"deploy {source} --name {site.app} {options} {volume}")
+    saved = json.loads(await cluster.run(f"get deploy/{DATABASE} -o json"))
+    metadata = {key: saved["metadata"][key] for key in ("name", "labels")}
+    owner.database_manifest = json.dumps(
+        {key: saved[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": metadata}
+    )
+    for site in sites:
+        owner.add_site(site)
+    await trio.sleep(2)
+    if has_backups:
+        await cluster.set_backup_target()
+        for store in sites[0].stores:
+            await cluster.run(f"volume backup {owner.claim(store)}")
+    cluster.storage.slow_down(scenario.copy_seconds)
+
+
+async def _perform(owner: Owner, scenario: Scenario) -> bool:
+    """Start each step at its time, and return whether all of them have ended."""
+    async with trio.open_nursery() as nursery:
+        for step in scenario.steps:
+            await (trio.sleep if step.unit == "s" else owner.wait_for_writes)(step.wait)
+            owner.world.record(f"STEP {step}")
+            owner.world.happened[f"actions: {step.action}"] += 1
+            nursery.start_soon(ACTIONS[step.action].perform, owner, *step.arguments, name=str(step))
+        if await owner.wait_until(lambda: not nursery.child_tasks, _COMMANDS_SECONDS):
+            return True
+        steps = sorted(each.name for each in nursery.child_tasks)
+        waits = [f"{each.name}: {each.status.step}" for each in owner.unfinished()]
+        owner.report("needs a person: a command does not end", "; ".join((*steps, *waits)))
+        nursery.cancel_scope.cancel()
+    return False
+
+
+async def _reboot_on_request(owner: Owner, worker: SimWorker, request: object) -> None:
+    async def reboot() -> None:
+        await trio.sleep(2)
+        if worker.running and worker.host.boot_id == request.boot_id:
+            owner.world.record(f"{worker.name} reboots")
+            await worker.lose_power()
+            await trio.sleep(_BOOT_SECONDS)
+            await worker.start()
+
+    owner.world.nursery.start_soon(reboot)

@@ -1,0 +1,58 @@
+"""The search itself: its checks notice damage, its scenarios can be repeated, and failures shrink."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import trio
+
+from tests.simulation.combinations import sites
+from tests.simulation.combinations.actions import ACTIONS, Action
+from tests.simulation.combinations.run import generate, run
+from tests.simulation.combinations.scenario import Scenario
+from tests.simulation.combinations.shrink import shrink
+
+
+def test_checks_notice_damage(monkeypatch):
+    async def damage(owner):
+        volume = sites.volume_of(owner.cluster, "default", "shop").metadata.name
+        _, second, *rest = owner.read("shop")
+        data = "".join(f"{line}\n" for line in (second, second, *rest))
+        owner.world.workers[owner.node("shop")].host.volumes.data[volume] = data.encode()
+        await owner.expect("cordon w1", lambda: False)
+        await owner.attempt("scale deploy/wiki --replicas 0")
+        await trio.sleep(10)
+        await owner.attempt("scale deploy/wiki --replicas 1")
+
+    monkeypatch.setitem(ACTIONS, "damage", Action(damage, (), 0, (), is_crash=False))
+    assert {each.kind for each in run(Scenario.parse("seed=1 copy=2; 2s damage")).findings} == {
+        "lost write",
+        "repeated write",
+        "failed request: 503, no pod",
+        "untrue success: cordon",
+        "left behind: a cordoned node",
+    }
+
+
+def test_printed_scenario_repeats_the_run_in_another_process():
+    scenario = Scenario.parse("seed=5 copy=2; 0s push good; 4w move db")
+    run(Scenario.parse("seed=6 copy=2"))  # nothing may depend on the caches that an earlier run has filled
+    command = [sys.executable, "-m", "tests.simulation.combinations", str(scenario)]
+    printed = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
+    assert run(scenario).story.text() in printed.stdout, printed.stderr
+
+
+def test_seeds_use_every_action_and_survive_their_text_form():
+    scenarios = [generate(seed) for seed in range(100)]
+    assert {step.action for each in scenarios for step in each.steps} == ACTIONS.keys()
+    assert [Scenario.parse(str(each)) for each in scenarios] == scenarios
+
+
+def test_shrinking_keeps_only_what_the_failure_needs():
+    def fails(scenario):
+        return "move db" in str(scenario) and "deploy" in str(scenario).partition("move db")[2]
+
+    long = Scenario.parse("seed=1 copy=25; 0s edit db; 3w move db; 2s cordon w2 45; 4s deploy wiki 500; 1s reboot w1")
+    assert str(shrink(long, fails)) == "seed=1 copy=2; 0s move db; 6s deploy shop good"
