@@ -326,7 +326,7 @@ def _emptying(owner: Owner, node: str) -> contextlib.AbstractContextManager[None
     return owner.excusing(is_tied_to_node)
 
 
-@action(NODES, SECONDS, weight=3)
+@action(NODES, ("5", "20", "90"), weight=3)  # a hold hides the effects of the shorter ones
 async def cordon(owner: Owner, node: str, seconds: str) -> None:
     await owner.attempt(f"cordon {node}")
     await trio.sleep(int(seconds))

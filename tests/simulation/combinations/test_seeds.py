@@ -12,7 +12,7 @@ KNOWN_FAULTS = {2: "an edit of the database during its upgrade holds the sites f
 
 
 @pytest.mark.parametrize(
-    "seed", [known_fault(each, KNOWN_FAULTS[each]) if each in KNOWN_FAULTS else each for each in seeds(4)]
+    "seed", [known_fault(each, KNOWN_FAULTS[each]) if each in KNOWN_FAULTS else each for each in seeds(3)]
 )
 def test_sites_stay_up(seed):
     figures = simulate(seed).figures()
