@@ -138,7 +138,8 @@ LEVEL_WAIT_SECONDS = 3.0  # how long a write of a new kind waits for the feature
 AUDIT_SOON_SECONDS = 30.0  # interval after an election, and while states differ
 
 # -- nodes ----------------------------------------------------------------------------------------------
-SERVICE_RULES_SECONDS = 1.0  # for the nodes to route a Service to a pod that is ready; they do not report it
+RULES_SECONDS_MAX = 10.0  # the longest wait for the nodes to confirm their Service rules
+RULES_SILENCE_SECONDS = 1.0  # after this, a node that does not respond is assumed to have loaded them
 HEARTBEAT_SECONDS = 1.0
 NODE_LEASE_SECONDS = 5.0  # a node that is silent for this long is NotReady
 NODE_RESTART_SECONDS = 20.0  # used instead if the worker has announced a restart

@@ -405,6 +405,7 @@ def _api_deps(
         ),
         audit=context.audit,
         ask_master_host=reboots.ask,
+        wait_for_rules=nodes.rules.wait_for_namespace,
         before_update=snapshot_before_update,
         executor=FairExecutor(context.clock.processor_seconds),
     )

@@ -17,7 +17,6 @@ HOLDS_SITES = "orchestr8.io/holds-sites"  # on a Service: "false" declares that 
 HOLD_SECONDS_MAX = 60  # as in hold.lua
 CONFIRM_SECONDS_MAX = 10.0  # how long a pod's stop may wait for the proxies
 UNSCHEDULED_SECONDS_MAX = 10.0  # after this, the pod that sites are waiting for is assumed to fit on no node
-RULES_SECONDS = 1.0  # for all nodes to load the Service rules for that pod
 
 ServiceName = tuple[str, str]  # namespace, name
 

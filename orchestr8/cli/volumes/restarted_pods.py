@@ -13,7 +13,8 @@ from orchestr8.cli.cluster import Cluster, duration_seconds
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.rollouts import Document, PodProblemFinder, with_problem
-from orchestr8.errors import Forbidden
+from orchestr8.cli.volumes.common import claim_path, run_with_progress
+from orchestr8.errors import Forbidden, Orchestr8Error
 
 _POLL_SECONDS = 0.2
 timeout_option = click.option(
@@ -56,7 +57,10 @@ def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Fail
                 return with_problem(failure, finder.problem)
             progress.update(f"waiting for the pods of {claim}")
             cluster.clock.sleep(_POLL_SECONDS)
-    cluster.clock.sleep(limits.SERVICE_RULES_SECONDS)
+    try:
+        run_with_progress(cluster, claim_path(cluster, claim, "await-rules"), None, "")
+    except (Failure, Orchestr8Error):  # an older master cannot ask the nodes
+        cluster.clock.sleep(limits.RULES_SILENCE_SECONDS)
     return None
 
 

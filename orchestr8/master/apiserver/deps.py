@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from orchestr8.api.meta import Object
-from orchestr8.limits import EVICTION_SECONDS
+from orchestr8.limits import EVICTION_SECONDS, RULES_SILENCE_SECONDS
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
 from orchestr8.master.apiserver.audit import AuditEntry
@@ -92,6 +92,16 @@ async def _no_master_host(master: str, request: MasterHostRequest) -> MasterHost
     return None
 
 
+class RulesWaiter(Protocol):
+    """Waits until the nodes route a namespace's Services to its ready pods (master/nodes/service_rules.py)."""
+
+    async def __call__(self, namespace: str, silence_seconds: float = ...) -> None: ...
+
+
+async def _no_confirmations(namespace: str, silence_seconds: float = RULES_SILENCE_SECONDS) -> None:
+    await trio.sleep(silence_seconds)
+
+
 class TokenVerifier(Protocol):
     """Authenticator for bearer tokens."""
 
@@ -121,6 +131,7 @@ class FeatureDeps:
     recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)
     audit: AuditRecorder | None = None
     ask_master_host: AskMasterHost = field(default=_no_master_host)
+    wait_for_rules: RulesWaiter = field(default=_no_confirmations)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -30,7 +30,7 @@ from orchestr8.master.operations.requested import OperationFailed
 
 _RETRY_SECONDS = 10.0  # a node retries a failed load every three seconds
 _REFUSED_SECONDS = 15.0
-_PROPAGATION_SECONDS = 0.5
+_SILENCE_SECONDS = 0.5  # how long a node that does not confirm its Service rules delays a release
 
 
 class TemplateReplaced(Conflict):
@@ -118,5 +118,6 @@ def _refusal(session: ReleaseSession, deployment: Deployment) -> str:
 
 
 async def wait_for_service_rules(session: ReleaseSession) -> None:
-    """Nodes do not report when their Service rules have dropped the old pods, so allow them a moment."""
-    await session.pause("switching to the new pods", _PROPAGATION_SECONDS)
+    """Wait until the nodes' Service rules have dropped the old pods."""
+    await session.pause("switching to the new pods", 0)
+    await session.deps.wait_for_rules(session.namespace, _SILENCE_SECONDS)

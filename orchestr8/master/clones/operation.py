@@ -14,7 +14,6 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
@@ -207,7 +206,8 @@ async def _wait_for_pods(session: CloneSession) -> list[str]:
             if (each.status.ready_replicas or 0) < (each.spec.replicas or 0)
         ]
         if workloads and not waiting:
-            await session.pause("routing the Services to the pods", limits.SERVICE_RULES_SECONDS)
+            await session.pause("routing the Services to the pods")
+            await session.deps.wait_for_rules(session.copy)
         if not waiting or trio.current_time() >= deadline:
             return waiting
         await session.pause(f"waiting for {waiting[0]}")

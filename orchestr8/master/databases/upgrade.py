@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.api.operation import NOTE, RESULT, WARNING
@@ -228,7 +227,7 @@ class _Upgrade:
             raise self._changed_meanwhile()
         pod = await self._wait_for_server(self._state.new, "admitting clients", fails_fast=False)
         await self._session.execute(pod, objects.OPEN)
-        await trio.sleep(limits.SERVICE_RULES_SECONDS)
+        await self._session.deps.wait_for_rules(self._session.namespace)
 
     async def _finish(self) -> None:
         def resume_backups(live: Document) -> Document:
@@ -260,7 +259,7 @@ class _Upgrade:
         if await session.change("Deployment", session.name, restart) is not None:
             with suppress(OperationFailed, Unavailable):  # the outcome says so
                 await self._wait_for_server(state.old, f"starting PostgreSQL {state.facts.version}", fails_fast=False)
-                await trio.sleep(limits.SERVICE_RULES_SECONDS)
+                await session.deps.wait_for_rules(session.namespace)
 
     async def _wait_for_server(self, database: Database, step: str, *, fails_fast: bool = True) -> Pod:
         progress, deadline = scratch.PodProgress(), trio.current_time() + _START_SECONDS

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, RULES_SECONDS, UNSCHEDULED_SECONDS_MAX
+from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, UNSCHEDULED_SECONDS_MAX
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
@@ -124,6 +124,6 @@ async def _wait_until_ready(session: DrainSession, namespace: str, names: Collec
                 if trio.current_time() > scheduled_at[name] + UNSCHEDULED_SECONDS_MAX:
                     return False
             await trio.sleep(_POLL_SECONDS)
-        await trio.sleep(RULES_SECONDS)
+        await session.deps.wait_for_rules(namespace)
         return True
     return False

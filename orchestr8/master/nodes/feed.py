@@ -38,6 +38,7 @@ class Feed:
         self.reported_statuses: dict[Key, PodStatus] = {}
         self._dirty: dict[Key, None] = {}
         self._full = True
+        self._sent_revision = 0
         self._changed = trio.Event()
         self._changed.set()
 
@@ -57,13 +58,25 @@ class Feed:
     async def wait(self) -> None:
         await self._changed.wait()
 
-    def messages(self, store: NodeStore) -> list[AssignmentsMessage]:
-        """Return the messages to send now. The next ``wait`` blocks until a later change."""
+    def messages(self, store: NodeStore, marked_revision: int) -> list[AssignmentsMessage]:
+        """Return the messages to send now. The next ``wait`` blocks until a later change.
+
+        A message's revision promises that the worker has every change up to it, because the worker confirms its Service
+        rules by that number. The view may be ahead of ``marked_revision``, the last change that the watch has marked.
+        """
         self._changed = trio.Event()
         dirty, full = self._dirty, self._full
         self._dirty, self._full = {}, False
         view = store.view()
-        return self.assigned.full_state(view) if full else self.assigned.changes(view, dirty)
+        if full:
+            self._sent_revision = view.revision
+            return self.assigned.full_state(view)
+        messages = self.assigned.changes(view, dirty)
+        for message in messages:
+            if message is messages[-1]:
+                self._sent_revision = max(self._sent_revision, marked_revision)
+            message["revision"] = self._sent_revision
+        return messages
 
 
 class Feeds:
@@ -76,12 +89,13 @@ class Feeds:
         self._store = store
         self._feeds: dict[str, dict[Feed, None]] = {}
         self._peers = PolicyPeerSets()
+        self._marked_revision = 0
 
     async def serve(self, node: str, stream: ReplyStream[AssignmentsMessage]) -> None:
         with self._subscribe(node) as feed:
             while True:
                 await feed.wait()
-                for message in feed.messages(self._store):
+                for message in feed.messages(self._store, self._marked_revision):
                     await stream.send(message)
 
     async def run(self) -> None:
@@ -94,6 +108,7 @@ class Feeds:
                         for change in await anext(changes):
                             with ErrorBoundary("the assignments feed", lambda _: self._resync_all(), key=change.key):
                                 self._mark(change)
+                            self._marked_revision = change.revision
             except Expired:
                 _log.info("the assignments watch expired; resending the full state")
 

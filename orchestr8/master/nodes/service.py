@@ -29,6 +29,7 @@ from orchestr8.master.nodes import csi_grants, csi_reports, registration, report
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.loaded_images import LoadedImageService
+from orchestr8.master.nodes.service_rules import RuleConfirmations
 from orchestr8.master.nodes.sessions import Dial, WorkerSessions, node_name
 from orchestr8.master.nodes.usage import UsageCache, newest_usage
 from orchestr8.master.state.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
@@ -89,6 +90,7 @@ class NodeService:
         self.heartbeats = Heartbeats(me, members, trio.current_time())
         self._usages = UsageCache()
         self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, rng)
+        self.rules = RuleConfirmations(store, self.workers)
         self.on_connection = self.workers.on_connection
         self.service = RpcService(
             node_rpc.NODE_REGISTER.handled_by(self._register),
@@ -102,12 +104,14 @@ class NodeService:
             node_rpc.NODE_VOLUME_COPY.handled_by(self._record_copy_report),
             node_rpc.NODE_ASSIGNMENTS.handled_by(self._assignments),
             node_rpc.NODE_AWAIT_HOLD.handled_by(self._await_hold),
+            node_rpc.NODE_AWAIT_RULES.handled_by(self._await_rules),
             csi_rpc.CSI_ACQUIRE.handled_by(self._acquire_csi_volume),
             csi_rpc.CSI_EXPANDED.handled_by(self._record_csi_expansion),
             csi_rpc.CSI_REPORT.handled_by(self._record_csi_report),
             MASTER_USAGE.handled_by(self._report_usage),
         )
         self.service.include(self.workers.service())
+        self.service.include(self.rules.service)
         self.service.include(LoadedImageService(store, self.workers, names, rng).service())
 
     def set_members(self, members: Mapping[str, str], voters: Iterable[str]) -> None:
@@ -126,6 +130,7 @@ class NodeService:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._feeds.run)
             nursery.start_soon(self.workers.run)
+            nursery.start_soon(self.rules.run)
 
     # -- worker requests ------------------------------------------------------------------------------
 
@@ -227,6 +232,10 @@ class NodeService:
         self._check_registered(node_name(peer))
         question = HoldParams(namespace=request.namespace, services=request.services)
         await request_holds.wait_until_quiet(self.workers, self._store.view(), question)
+
+    async def _await_rules(self, peer: RpcPeer, request: node_rpc.AwaitRulesParams) -> None:
+        self._check_registered(node_name(peer))
+        await self.rules.wait_for_slices(request.namespace)
 
     async def _acquire_csi_volume(self, peer: RpcPeer, request: csi_rpc.VolumeRequest) -> csi_rpc.VolumeGrant:
         name = node_name(peer)

@@ -134,6 +134,10 @@ class WorkerSessions:
         async with link.stream(method, params) as stream:
             yield stream
 
+    def own_workers(self) -> list[str]:
+        """Return the nodes that are connected to this master."""
+        return list(self._workers)
+
     async def ask_masters(self, method: RpcCall[Params, Response], params: Params) -> list[Response]:
         """Call ``method`` on the other masters and return their responses, skipping those that time out or fail."""
         responses: list[Response] = []

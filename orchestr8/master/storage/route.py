@@ -11,6 +11,7 @@
     POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
     POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
     POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
+    GET  volumes/NS/CLAIM/await-rules       respond once the nodes route the namespace's Services to its ready pods
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
 A restore or move starts an operation and follows it (master/operations/route.py). Anyone who may create operations in a
@@ -64,7 +65,7 @@ from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
-_DELEGATED = (("POST", "restore"), ("POST", "backups"), ("GET", "backups"))
+_DELEGATED = (("POST", "restore"), ("POST", "backups"), ("GET", "backups"), ("GET", "await-rules"))
 _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
@@ -85,6 +86,8 @@ class _VolumeHandler:
             case [namespace, claim, verb] if (call.request.method, verb) in _DELEGATED:
                 call.require(operation_permission("create", namespace))
                 await self._store.read_barrier()
+                if verb == "await-rules":
+                    return call.stream(progress_response(lambda _: self._deps.wait_for_rules(namespace)), None)
                 if verb == "restore":
                     return self._restore(call, namespace, claim)
                 return answer_backups(self._deps, call, namespace, claim, verb)

@@ -174,6 +174,10 @@ class AwaitHoldParams(msgspec.Struct, frozen=True):
     services: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_ARRAY_ITEMS)]
 
 
+class AwaitRulesParams(msgspec.Struct, frozen=True):
+    namespace: str
+
+
 class KubeletCertificateParams(msgspec.Struct, frozen=True):
     csr_pem: bytes
 
@@ -218,6 +222,7 @@ NODE_TOKEN = RpcCall[TokenParams, PodToken]("node.token", NODES)
 NODE_POD_CERTIFICATE = RpcCall[PodCertificateParams, PodCertificateResult]("node.pod_certificate", NODES)
 NODE_MIRROR_PODS = RpcCall[MirrorPodsParams, MirrorPodsResult]("node.mirror_pods", NODES)
 NODE_AWAIT_HOLD = RpcCall[AwaitHoldParams, Empty]("node.await_hold", NODES)
+NODE_AWAIT_RULES = RpcCall[AwaitRulesParams, Empty]("node.await_rules", NODES)
 KUBELET_CERTIFICATE = RpcCall[KubeletCertificateParams, SignedCertificate]("kubelet.certificate", NODES)
 KUBELET_AUTHORIZE = RpcCall[KubeletClient, Empty]("kubelet.authorize", NODES)
 IMAGE_FETCH = RpcStream[FetchParams, None, bytes]("image.fetch", NODES)

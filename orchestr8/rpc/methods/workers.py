@@ -126,6 +126,10 @@ class HoldState(msgspec.Struct, frozen=True, kw_only=True):
     in_flight: int = 0
 
 
+class RulesParams(msgspec.Struct, frozen=True):
+    revision: int  # of the assignments whose Service rules are awaited
+
+
 class TrustParams(msgspec.Struct, frozen=True):
     ca_pem: bytes  # the CAs to trust
     signer: str  # the name of the signing CA
@@ -166,5 +170,6 @@ IMAGE_BUILD = RpcStream[BuildParams, None, BuildEvent]("image.build", MASTERS)
 HOST_PING = RpcStream[PingParams, None, PingAnswer]("host.ping", MASTERS)
 HOST_CONTROL = RpcStream[HostAction, None, Empty]("host.control", MASTERS)
 PROXY_HOLD = RpcStream[HoldParams, None, HoldState]("proxy.hold", MASTERS)
+RULES_LOADED = RpcStream[RulesParams, None, int]("rules.loaded", MASTERS)  # responds with the loaded revision
 PKI_TRUST = RpcStream[TrustParams, None, str]("pki.trust", MASTERS)  # responds with the pending work, or ""
 PKI_CERTIFICATE = RpcStream[Empty, None, PeerCertificate | Empty]("pki.certificate", MASTERS)

@@ -264,6 +264,7 @@ class _Agent:
         service.include(VolumeBackupService(host.volumes, replacer, core.plugins).service)
         service.include(node.trash.service)
         service.include(self._networking.holds.service)
+        service.include(self._networking.loaded_rules.service)
         service.include(backup_catalog_service())
         service.include(log_search_service(context, tasks, node.deleted_logs, wait_for_adoption))
         service.include(peer_service(host, assignments))

@@ -12,7 +12,7 @@ import trio
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import Wakeup
-from orchestr8.worker.agent.assignments import AssignmentStore
+from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
 from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.eviction.manager import EvictionManager
@@ -30,6 +30,7 @@ from orchestr8.worker.agent.node.host_checks import HostFitness
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
+from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from orchestr8.worker.agent.node.network import NodeNetwork, NodeNetworkReport
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
 from orchestr8.worker.agent.node.request_holds import RequestHolds
@@ -44,8 +45,8 @@ from orchestr8.worker.agent.node.volume_space import SpaceReporter
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
+from orchestr8.worker.agent.pods.confirmations import wait_for_rules, wait_until_unused
 from orchestr8.worker.agent.pods.devices import DeviceManager
-from orchestr8.worker.agent.pods.hold_confirmations import wait_for_holds
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.storage.persistent_volumes import VolumeDirectoryCleanup
@@ -128,7 +129,10 @@ class NetworkComponents:
         self.fitness = HostFitness(
             pod_network, network.ready, assignments, network.node_ips, masters, on_change=core.status_due.set
         )
-        self.holds = RequestHolds(core.context.host, core.context.clock, assignments)
+        self.holds = RequestHolds(
+            core.context.host, core.context.clock, assignments, lambda name: wait_for_rules(core.connection(), name)
+        )
+        self.loaded_rules = LoadedRules()
         self.services = NodeServices(
             settings,
             core.context.host,
@@ -140,12 +144,16 @@ class NetworkComponents:
             ready=network.ready,
             woken=core.services_due,
             report_error=core.context.outbox.node_error_reporter(settings.node_name),
-            on_loaded=self.holds.rules_loaded,
+            on_loaded=self._on_rules_loaded,
             on_handover=core.status_due.set,
         )
         self.policies = NodeNetworkPolicies(
             pod_network, gate, assignments, addresses, network.node_ips, masters, core.context.outbox
         )
+
+    def _on_rules_loaded(self, assignments: Assignments) -> None:
+        self.holds.rules_loaded(assignments)
+        self.loaded_rules.record(assignments.revision)
 
     def report(self) -> NodeNetworkReport:
         report = self.fitness.with_findings(self.network.report())
@@ -209,7 +217,7 @@ class NodeComponents:
             policy_gate=networking.gate,
             node_ips=node_ips,
             allocatable=core.allocatable,
-            wait_for_holds=lambda pod: wait_for_holds(assignments, core.connection, pod),
+            wait_until_unused=lambda pod: wait_until_unused(assignments, core.connection, pod),
             may_pin_sandboxes=lambda: core.link.may_pin_sandboxes,
         )
         self.history = UsageHistory(host, clock, assignments)

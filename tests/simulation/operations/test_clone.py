@@ -174,7 +174,7 @@ async def test_clone_succeeds_only_after_the_services_lead_to_its_pods(autojump_
         world.nursery.start_soon(world.post, CLONE, {"copy": "test"})
         world.elect()
         await world.until(lambda: (copy := record.find_copy(world.store.view(), "test")) and copy.is_complete)
-        assert trio.current_time() >= ready_at + limits.SERVICE_RULES_SECONDS
+        assert trio.current_time() >= ready_at + limits.RULES_SILENCE_SECONDS
 
 
 async def test_clone_from_backup_waits_for_a_first_backup_that_is_due(autojump_clock):

@@ -10,6 +10,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.history import workload_revisions
+from orchestr8.master.storage import route
 from tests.support.history.cluster import DEPLOYMENTS, MERGE
 from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OperatedApp
@@ -65,7 +66,14 @@ def words(result):
 async def test_success_means_that_the_restarted_pods_accept_requests(world, operator, autojump_clock, command):
     world.nursery.start_soon(world.delay_pods, 30)
     await operator.run(command)
-    assert world.images == {"app:1"} and trio.current_time() >= world.starts_at + limits.SERVICE_RULES_SECONDS
+    assert world.images == {"app:1"} and trio.current_time() >= world.starts_at + limits.RULES_SILENCE_SECONDS
+
+
+async def test_restore_pauses_if_the_master_cannot_ask_the_nodes(world, operator, autojump_clock, monkeypatch):
+    monkeypatch.setattr(route, "_DELEGATED", [each for each in route._DELEGATED if "await-rules" not in each])
+    world.nursery.start_soon(world.delay_pods, 30)
+    assert "error" not in await operator.run(RESTORE)
+    assert trio.current_time() >= world.starts_at + limits.RULES_SILENCE_SECONDS
 
 
 @pytest.mark.parametrize(("was_ready", "timeout", "exit_code"), [(True, "1m", 7), (False, "1m", 0), (True, "0", 0)])

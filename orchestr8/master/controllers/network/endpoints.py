@@ -72,12 +72,8 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         return Plan((Remove(existing),)) if existing is not None and ours else NOTHING
     if service.metadata.deletion_timestamp is not None or not service.spec.selector:
         return NOTHING
-    pod_endpoints = [] if service.spec.type == "ExternalName" else _collect_endpoints(view, service)
-    slices = [
-        each
-        for each in view.matching(EndpointSlice, key.namespace, selectors.from_labels({SERVICE_NAME: key.name}))
-        if each.metadata.labels.get(MANAGED_BY) == MANAGER and each.metadata.deletion_timestamp is None
-    ]
+    pod_endpoints = _collect_endpoints(view, service)
+    slices = _managed_slices(view, key)
     desired: dict[Group, dict[str, Endpoint]] = {}
     for each in pod_endpoints:
         desired.setdefault((each.family, each.ports), {})[each.pod.metadata.uid] = each.endpoint
@@ -85,6 +81,23 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     marks = request_holds.hold_marks(view, service, slices, (each.endpoint for each in pod_endpoints), now.wall)
     writes = (*slice_writes(service, slices, desired, marks), *_endpoints_writes(service, existing, primary))
     return Plan(writes, wake_at=now.wall + request_holds.RECHECK if marks else None)
+
+
+def has_outdated_slices(view: View, key: Key) -> bool:
+    """Return whether this controller has yet to write a change of the Service's pods to its EndpointSlices."""
+    service = view.get(Service, key.namespace, key.name)
+    if service is None or service.metadata.deletion_timestamp is not None or not service.spec.selector:
+        return False
+    stored = {(each.addresses, each.conditions) for part in _managed_slices(view, key) for each in part.endpoints}
+    return stored != {(each.endpoint.addresses, each.endpoint.conditions) for each in _collect_endpoints(view, service)}
+
+
+def _managed_slices(view: View, key: Key) -> list[EndpointSlice]:
+    return [
+        each
+        for each in view.matching(EndpointSlice, key.namespace, selectors.from_labels({SERVICE_NAME: key.name}))
+        if each.metadata.labels.get(MANAGED_BY) == MANAGER and each.metadata.deletion_timestamp is None
+    ]
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -128,6 +141,8 @@ def _relevant_fields(pod: Any) -> Any:
 
 
 def _collect_endpoints(view: View, service: Service) -> list[PodEndpoint]:
+    if service.spec.type == "ExternalName":
+        return []
     endpoints: list[PodEndpoint] = []
     families = _families(service)
     selector = selectors.from_labels(service.spec.selector)

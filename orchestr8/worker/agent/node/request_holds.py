@@ -9,13 +9,13 @@ the files.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.network.request_holds import (
     HOLD_SECONDS_MAX,
-    RULES_SECONDS,
     ServiceName,
     held_namespaces,
     held_services,
@@ -42,8 +42,16 @@ _SETTLE_SECONDS = 0.3  # time for the processes of earlier configurations to wri
 class RequestHolds:
     """Maintains the list of holds in each proxy pod."""
 
-    def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
+    def __init__(
+        self,
+        host: Host,
+        clock: Clock,
+        assignments: Callable[[], Assignments],
+        wait_for_rules: Callable[[str], Awaitable[None]],
+    ) -> None:
         self._host, self._clock, self._assignments = host, clock, assignments
+        self._wait_for_rules = wait_for_rules
+        self._ended_marks: list[tuple[str, str]] = []  # leases that last until all nodes have the new rules
         self._woken = Wakeup()
         self._loaded_marks: Mapping[ServiceName, str] = {}
         self._mark_ends: dict[tuple[ServiceName, str], float] = {}
@@ -61,8 +69,19 @@ class RequestHolds:
             self._woken.set()
 
     async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            await self._write_holds(nursery)
+
+    async def _end_after_rules(self, namespace: str, holder: str) -> None:
+        await self._wait_for_rules(namespace)
+        self._lease_ends.pop((namespace, holder), None)
+        self._woken.set()
+
+    async def _write_holds(self, nursery: trio.Nursery) -> None:
         while True:
             text = self._text(self._current_holds())
+            while self._ended_marks:
+                nursery.start_soon(self._end_after_rules, *self._ended_marks.pop())
             self._written = {uid: self._written[uid] for uid in self._proxies() if uid in self._written}
             for uid in self._proxies():
                 if self._written.get(uid) != text and await self._host.write_proxy_holds(uid, text):
@@ -79,9 +98,10 @@ class RequestHolds:
         """Return when the hold of each held Service ends, and forget everything that has ended."""
         assignments, now = self._assignments(), self._clock.monotonic_seconds()
         marks = {**self._loaded_marks, **_marks(assignments)}
-        for ((namespace, name), _), end in self._mark_ends.items():
+        for ((namespace, name), since), end in self._mark_ends.items():
             if name == _ALL and (namespace, name) not in marks:  # the sites' own nodes may load their rules later
-                self._lease_ends[namespace, ""] = min(end, now + RULES_SECONDS)
+                self._lease_ends[namespace, since] = min(end, now + limits.RULES_SECONDS_MAX)
+                self._ended_marks.append((namespace, since))
         self._mark_ends = {mark: self._mark_ends.get(mark, now + HOLD_SECONDS_MAX) for mark in marks.items()}
         self._lease_ends = {key: end for key, end in self._lease_ends.items() if end > now}
         ends = [(name, end) for (name, _), end in self._mark_ends.items() if end > now]

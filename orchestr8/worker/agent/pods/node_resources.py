@@ -21,7 +21,7 @@ class NodeResources:
     """Facilities shared by all pods on a node.
 
     ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
-    allocatable resources. ``wait_for_holds(pod)`` returns when the proxies are ready for a deleted pod's stop.
+    allocatable resources. ``wait_until_unused(pod)`` returns when no node sends requests to a deleted pod.
     ``may_pin_sandboxes()`` returns whether the masters allow new sandboxes without an infra container.
     """
 
@@ -35,6 +35,6 @@ class NodeResources:
     policy_gate: PolicyGate
     node_ips: Callable[[], tuple[str, ...]]
     allocatable: Callable[[], Mapping[str, str]]
-    wait_for_holds: Callable[[PodName], Awaitable[None]]
+    wait_until_unused: Callable[[PodName], Awaitable[None]]
     may_pin_sandboxes: Callable[[], bool]
     steps: StepQueue = field(default_factory=StepQueue)

@@ -74,7 +74,7 @@ class PodTask:
         self._changed_at = -math.inf
         # None once its start is timed
         self._admitted_at = context.clock.monotonic_seconds() if sandbox is None else None
-        self._stop_delay = StopDelay(self.name.uid, lambda: context.assignments().slices(), self._wait_for_holds)
+        self._stop_delay = StopDelay(self.name.uid, lambda: context.assignments().slices(), self._wait_until_unused)
         if sandbox is not None:
             since = pod.status.start_time or sandbox.created_at.replace(microsecond=0)
             self._status = msgspec.structs.replace(pod.status, start_time=since)
@@ -294,9 +294,9 @@ class PodTask:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
 
-    async def _wait_for_holds(self) -> None:
-        with self.error_boundary("the wait for the proxies"):
-            await self._node.wait_for_holds(self.name)
+    async def _wait_until_unused(self) -> None:
+        with self.error_boundary("the wait for the other nodes"):
+            await self._node.wait_until_unused(self.name)
 
     async def _run_step(self, step: decision.PodStep) -> None:
         task = f"the pod step {type(step).__name__}"

@@ -3,9 +3,9 @@
 A pod may be active for at most spec.activeDeadlineSeconds, counted from its start time on the node.
 
 A deleted pod that is a Service endpoint keeps serving briefly, as part of its grace period. Otherwise a program that
-closes its port immediately would refuse connections that nodes are still sending to it. The wait continues even after
-this node's EndpointSlices mark the pod as terminating: other nodes may receive the change or load their rules later,
-and a Service with no ready endpoints keeps using terminating ones.
+closes its port immediately would refuse connections that nodes are still sending to it. The nodes confirm their rules
+(confirmations.py), but a minimum delay remains for clients that confirm nothing: open requests, proxies that connect to
+pods directly, and clients of headless Services.
 
 Source: Kubernetes, "Pod Lifecycle" and the PodSpec reference.
 """
@@ -20,7 +20,7 @@ from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
 
-SECONDS_MAX = 2.0  # time for the change to reach the other nodes and their kernels
+SECONDS_MAX = 2.0  # the minimum delay, unless the grace period is short
 POLL_SECONDS = 0.05  # interval between checks of the EndpointSlices
 DEADLINE_REASON = "DeadlineExceeded"
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
@@ -31,8 +31,8 @@ def serves_at_most_until(now: float, grace_seconds: float) -> float:
     return now + min(SECONDS_MAX, grace_seconds / 2)
 
 
-def awaits_holds_until(now: float, grace_seconds: float) -> float:
-    """Return the latest time until which a pod that is deleted now waits for the proxies to hold its requests."""
+def awaits_nodes_until(now: float, grace_seconds: float) -> float:
+    """Return the latest time until which a pod that is deleted now waits for the other nodes' confirmations."""
     return now + min(CONFIRM_SECONDS_MAX, grace_seconds / 2)
 
 

@@ -19,6 +19,8 @@ from orchestr8.api.pods.pod import Container, EnvVar, Pod, PodSpec, PodStatus, V
 from orchestr8.api.pods.volumes import ConfigMapVolumeSource, SecretVolumeSource
 from orchestr8.master.nodes import assignments
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, referenced_objects
+from orchestr8.master.nodes.feed import Feed
+from orchestr8.master.nodes.network_policies import PolicyPeerSets
 from orchestr8.worker.agent.assignments import Assignments as AgentAssignments
 from tests.support.nodes.fakes import FakeStore, Masters, key_of, masters
 from tests.support.nodes.feed import Seen, Worker
@@ -60,6 +62,16 @@ async def listen(made: Masters, worker: Worker, name: str = "w1", master: str = 
         async with connection.stream("node.assignments", {"revision": 0}) as stream:
             async for message in stream:
                 worker.take(message)
+
+
+async def test_revision_of_a_message_omits_changes_that_are_not_marked_yet() -> None:
+    store, feed = FakeStore(), Feed("w1", PolicyPeerSets())
+    feed.messages(store, 0)
+    store.put(marked := Service(metadata=meta("marked")))
+    feed.mark(key_of(marked))
+    marked_revision = store.revision
+    store.put(Service(metadata=meta("later")))
+    assert [each["revision"] for each in feed.messages(store, marked_revision)] == [marked_revision]
 
 
 def test_references_are_found_in_env_volumes_and_pull_secrets() -> None:

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX, RULES_SECONDS, SITES_HELD
+from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX, SITES_HELD
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
@@ -38,7 +38,8 @@ def assignments(*, is_marked, holds_sites=False):
 class HoldingNode:
     def __init__(self, nursery):
         self.assignments, self.text = assignments(is_marked=False), ""
-        self.holds = RequestHolds(self, Clock(0), lambda: self.assignments)
+        self.confirmed = trio.Event()
+        self.holds = RequestHolds(self, Clock(0), lambda: self.assignments, lambda _: self.confirmed.wait())
         nursery.start_soon(self.holds.run)
 
     async def write_proxy_holds(self, pod_uid, text):
@@ -66,14 +67,16 @@ async def test_hold_lasts_until_the_rules_for_the_new_pod_are_loaded(nursery, au
 
 
 @pytest.mark.parametrize("has_masters", [True, False])
-async def test_mark_holds_its_namespace_until_all_nodes_can_have_the_rules(nursery, autojump_clock, has_masters):
+async def test_mark_holds_its_namespace_until_all_nodes_have_the_rules(nursery, autojump_clock, has_masters):
     node = HoldingNode(nursery)
     node.assignments = assignments(is_marked=True, holds_sites=True)
     assert await node.held() == ["10.96.0.2", "10.96.0.1"]
     if has_masters:
         node.assignments = assignments(is_marked=False)
+    await trio.sleep(5)
     assert await node.held() == ["10.96.0.2", "10.96.0.1"]
-    await trio.sleep((RULES_SECONDS if has_masters else HOLD_SECONDS_MAX) + 0.1)
+    node.confirmed.set()
+    await trio.sleep(0.1 if has_masters else HOLD_SECONDS_MAX)
     assert node.text == ""
 
 

@@ -7,6 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.api.meta import ObjectMeta, ObjectReference
+from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX
 from orchestr8.api.network.service import Endpoint, EndpointConditions, EndpointSlice
 from orchestr8.worker.agent.pods import termination
 from tests.support.agent.world import container, pod, world
@@ -54,7 +55,7 @@ async def test_terminating_pod_keeps_serving_for_lagging_nodes(autojump_clock: M
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
 
 
-async def test_stale_endpoint_delays_termination_only_briefly(autojump_clock: MockClock) -> None:
+async def test_stale_endpoint_delays_termination_only_until_the_deadline(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
@@ -63,7 +64,7 @@ async def test_stale_endpoint_delays_termination_only_briefly(autojump_clock: Mo
         started = trio.current_time()
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
-        assert termination.SECONDS_MAX <= trio.current_time() - started < termination.SECONDS_MAX + 1
+        assert CONFIRM_SECONDS_MAX <= trio.current_time() - started < CONFIRM_SECONDS_MAX + 1
 
 
 async def test_second_delete_with_zero_grace_does_not_wait(autojump_clock: MockClock) -> None:
