@@ -320,6 +320,8 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
                     break
                 run.progress.step(f"waiting for deployment/{name} to start")
                 await trio.sleep(POLL_SECONDS)
+    if awaited:
+        await run.deps.wait_for_rules(run.operation.namespace)
 
 
 def _starting_pods(view: View, namespace: str, name: str) -> list[Pod]:

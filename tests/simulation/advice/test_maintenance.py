@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.operation import FAILED, SUCCEEDED
 from orchestr8.api.pods.pod import Pod
 from orchestr8.distributions.updates import UpdaterProblem
@@ -170,6 +171,25 @@ async def test_the_window_reboots_only_while_it_is_open_and_finishes_its_host(ru
             "skipping node m3, because the maintenance window has closed"
             in (await operator.attempt("drain --follow")).stderr
         )
+
+
+@pytest.mark.parametrize(("ending", "reboots"), [("delete pod build", ["m2"]), ("cluster maintenance off", [])])
+async def test_the_window_waits_for_a_build_while_it_is_open(running, autojump_clock, ending, reboots):
+    async with running() as (operator, hosts):
+        (container, *_) = hosts.view.list(Pod, "default")[0].spec.containers
+        spec = {
+            "nodeName": "m2",
+            "containers": [{"name": "build", "image": container.image, "command": container.command}],
+        }
+        metadata = {"name": "build", "labels": {BUILD_LABEL: "true"}}
+        await operator.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        await hosts.install_updates("m2")
+        await operator.run(hosts.window(0, 60))
+        await hosts.until(lambda: any("the build" in each.operation.status.step for each in stored_drains(hosts.view)))
+        assert hosts.cordoned() == []
+        await operator.run(ending)
+        await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
+        assert (hosts.reboots, hosts.cordoned()) == (reboots, [])
 
 
 async def test_turning_the_window_off_and_a_users_cordon_are_respected(running, autojump_clock):

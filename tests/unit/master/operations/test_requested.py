@@ -185,6 +185,28 @@ async def test_operation_that_an_earlier_release_has_committed_goes_first(world,
     assert "Waiting for operation mine" in world.operations[0].status.output[0].text
 
 
+async def test_refused_edit_names_the_operation_only_to_those_who_may_know_it(world, autojump_clock):
+    async def cordon(**who):
+        return await world.call(
+            "PATCH", "/api/v1/nodes/w1", {"spec": {"unschedulable": True}}, content_type=MERGE, **who
+        )
+
+    name, rules = {"name": "cordoner"}, [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["patch"]}]
+    binding = {
+        "metadata": name,
+        "roleRef": {"kind": "ClusterRole", **name},
+        "subjects": [{"kind": "User", "name": "bob"}],
+    }
+    await world.request("POST", RBAC.replace("namespaces", "clusterroles"), {"metadata": name, "rules": rules})
+    await world.request("POST", RBAC.replace("namespaces", "clusterrolebindings"), binding)
+    await start_slow_restore(world)
+    assert b"orchestr8 volume cancel mine -n default" in (await cordon()).body
+    refused = await cordon(who=BOB)
+    assert refused.status == 409 and b"mine" not in refused.body and b"default" not in refused.body
+    await outcome(world)
+    assert (await cordon(who=BOB)).status == 200
+
+
 async def test_commands_follow_and_cancel(world, autojump_clock, tmp_path, monkeypatch):
     operator = Operator.of_api(world.deps, tmp_path, monkeypatch)
     await start_slow_restore(world)
