@@ -23,15 +23,17 @@ def first_own_host(view: View, namespace: str, hosts: Iterable[str]) -> str:
 
 
 def check_copy_hosts(view: View, source: str, parameters: CloneParameters, hosts: Mapping[str, str]) -> None:
-    """Raise OperationFailed if a derived name needs another namespace's consent. ``hosts`` is ``ClonePlan.hosts``."""
-    # The requester has chosen the name of --host, and thereby a place below the wildcards that cover it.
-    chosen = (parameters.host, *wider_hosts(parameters.host)) if parameters.preview is None else ()
+    """Raise OperationFailed if a copy's name needs another namespace's consent. ``hosts`` is ``ClonePlan.hosts``."""
+    # With --host, the requester has chosen a place below the wildcards that cover it. That choice does not extend to a
+    # name that is in use, where the editors' paths would take over some of the owner's requests.
+    chosen = wider_hosts(parameters.host) if parameters.preview is None else ()
     for original, host in hosts.items():
         held = find_host_owner(view, host)
         if held is None or held.host in chosen or held.owner == parameters.copy:
             continue
         if not held.lists(source):
+            share = f"ask namespace {held.owner} to add {source} to the annotation {SHARE_HOSTS} for {held.host}"
             raise OperationFailed(
                 f"the copy of {original} cannot be named {host}, because {held.host} belongs to namespace {held.owner}",
-                f"remove {original} from the Ingress, or ask {held.owner} to add {source} to {SHARE_HOSTS}",
+                f"choose another --host, or {share}" if parameters.preview is None else share,
             )

@@ -14,6 +14,7 @@ from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.clones.host_names import check_copy_hosts, first_own_host
 from orchestr8.master.clones.record import PreviewOf
 from orchestr8.master.clones.request import CloneParameters
+from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.policy.host_names.claims import SHARE_HOSTS
@@ -55,8 +56,9 @@ async def test_preview_derives_its_name_from_a_host_of_its_own_namespace():
 
 async def test_preview_of_an_own_host_is_refused_below_a_neighbours_wildcard():
     api = await cluster_with({"other": ["*.bank.test"], "shop": ["bank.test"]})
-    with pytest.raises(OperationFailed, match=r"\*.bank.test belongs to namespace other"):
+    with pytest.raises(OperationFailed, match=r"\*.bank.test belongs to namespace other") as raised:
         check(api, "x.bank.test", "bank.test")
+    assert raised.value.hint.startswith("ask namespace other to add shop") and "remove" not in raised.value.hint
 
 
 @pytest.mark.parametrize(
@@ -72,12 +74,21 @@ async def test_preview_gets_a_name_that_its_source_may_take(owned, shared_with):
 
 
 @pytest.mark.parametrize("held", ["pay.bank.test", "*.bank.test"])
-async def test_clone_may_share_only_the_name_that_its_requester_has_chosen(held):
-    api = await cluster_with({"other": ["bank.test", "*.apps.test", held]})
+async def test_clone_may_share_only_the_wildcard_that_its_requester_has_chosen(held):
+    api = await cluster_with({"other": ["*.apps.test", held]})
     check(api, "bank.test", "shop.lab", is_preview=False)
     check(api, "free.apps.test", "shop.lab", "pay.shop.lab", is_preview=False)
     with pytest.raises(OperationFailed, match=r"pay\.shop\.lab cannot be named pay\.bank\.test"):
         check(api, "bank.test", "shop.lab", "pay.shop.lab", is_preview=False)
+
+
+@pytest.mark.parametrize("host", ["bank.test", "used.apps.test"])
+async def test_clone_cannot_take_a_host_of_another_namespace(host):
+    api = await cluster_with({"other": ["bank.test", "*.apps.test", "used.apps.test"]})
+    with pytest.raises(OperationFailed, match=f"because {host} belongs to namespace other") as raised:
+        check(api, host, "shop.lab", is_preview=False)
+    assert raised.value.hint.startswith("choose another --host")
+    assert host_report(api.store.view(), "shop", host, api.deps.clock.now(), Identity("ann", ("system:masters",))).taken
 
 
 async def test_undo_restores_approvals_and_adds_none():
