@@ -122,6 +122,8 @@ from entries order by n;
 # Writes the patterns of each proxy's tables, in which a wildcard stands for a newline, and the SQL around the phases.
 # Event triggers are off in between, because they would run code that can use the other owners' objects. A function may
 # set a parameter of an extension that is not loaded yet, which takes a privilege.
+# A dump omits the owners of extensions, and no command sets them, so the catalogs are updated. The members of an
+# extension stay with the superuser.
 _STEPS = rf"""\o /tmp/tables
 {_WITH} select proxy || ' ' || replace(format('"%s"."%s"', replace(nspname, '"', '""'), replace(relname, '"', '""')),
     E'\n', '"?"')
@@ -158,10 +160,26 @@ select format('alter database %I connection limit -1;', current_database());
 \o /tmp/reassign.sql
 {_WITH} select format('reassign owned by %s to %I; drop owned by %1$s; drop role %1$s;', proxy, rolname) from owners;
 \o /tmp/end.sql
+select format($q$with changed (class, id, owner) as (
+    update pg_extension e set extowner = r.oid from pg_roles r where extname = %L and rolname = %L
+    returning e.tableoid, e.oid, r.oid
+  ) insert into pg_shdepend (dbid, classid, objid, objsubid, refclassid, refobjid, deptype)
+    select oid, class, id, 0, 'pg_authid'::regclass, owner, 'o' from changed, pg_database
+    where datname = current_database() and owner >= 16384;$q$, extname, rolname)
+  from pg_extension join pg_roles r on r.oid = extowner where rolname <> 'postgres';
 select format('alter database %I connection limit %s;', datname, datconnlimit) from pg_database
   where datname = current_database();
 select format('alter event trigger %I enable %s;', evtname,
   case evtenabled when 'A' then 'always' when 'R' then 'replica' end) from pg_event_trigger where evtenabled <> 'D';
+"""
+
+# Only the last few lines of the log reach the user, and the failed command alone can be longer than that.
+_SUMMARIZE_ERRORS = r"""
+/^(pg_restore: error|DETAIL|CONTEXT|Command was):/ && shown++ < 4 { print substr($0, 1, 300) }
+/ERROR: .* does not exist/ { is_missing = 1 }
+/^CONTEXT: .*function/ { is_in_function = 1 }
+END { if (is_missing && is_in_function) print "A restore runs functions with an empty search_path. " \
+  "In that function, qualify the name with its schema, as in public.NAME, and try again" }
 """
 
 # Defines `copy_database`, which copies $PGDATABASE from the server in /sockets. The name is never an argument, where it
@@ -171,7 +189,12 @@ COPY_DATABASE = rf"""plan() {{
   sql -h /sockets <<'END'
 {_PLAN}END
 }}
-restore() {{ pg_restore --exit-on-error -d host=/tmp "$@"; }}
+restore() {{
+  pg_restore --exit-on-error -d host=/tmp "$@" 2>/tmp/errors && return
+  status=$?
+  awk '{_SUMMARIZE_ERRORS}' /tmp/errors >&2
+  return $status
+}}
 restore_phase() {{
   awk -v phase="$1" '$1 == phase {{ printf "%s %s", ($2 == role ? "" : "\n" $2), $3; role = $2 }} END {{ print "" }}' \
     "/tmp/$2" >/tmp/runs

@@ -169,6 +169,14 @@ class ServerFacts(NamedTuple):
         return cls(int(versions[0]), int(sizes[0]), values("extension"), values("obstacle", ".{1,300}"))
 
     @property
+    def remedy(self) -> str:
+        """Return the next step for the obstacles. Some of them name their own fix, in parentheses."""
+        has_fix = [" (" in each for each in self.obstacles]
+        if not any(has_fix):
+            return "remove that, and try again"
+        return f"make the change in parentheses, {'' if all(has_fix) else 'remove the other objects, '}and try again"
+
+    @property
     def needed_bytes(self) -> int:
         return self.size_bytes + self.size_bytes // 5 + _WAL_BYTES
 

@@ -145,7 +145,7 @@ class _Upgrade:
         if facts.version > self._version:
             raise OperationFailed(f"{old.name} runs PostgreSQL {facts.version}, and cannot be downgraded")
         if facts.obstacles:
-            raise OperationFailed(f"the copy would lack {', '.join(facts.obstacles[:5])}", "remove that, and try again")
+            raise OperationFailed(f"the copy would lack {', '.join(facts.obstacles[:5])}", facts.remedy)
         image = objects.image_for(old, self._version, parameters.image)
         new = old._replace(image=image, claim=claim_name(old.name, POSTGRES, str(self._version)))
         old_claim = await session.client.request("GET", session.target(CLAIM, old.claim))

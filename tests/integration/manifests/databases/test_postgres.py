@@ -12,6 +12,7 @@ import pytest
 
 from orchestr8.manifests.databases import upgrade
 from orchestr8.manifests.databases.engines import ENGINES, POSTGRES
+from orchestr8.master.storage import scratch
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.integration.manifests.databases.containers import Container, Image, escapes, new_volume
 
@@ -162,6 +163,12 @@ alter role app in database app set work_mem = '6MB';
 create table totals as select E'\\u00fc' as a; alter table totals owner to "night shift";
 alter database reports connection limit 0;
 """
+# A dump omits these: the extension's owner, the role that cannot be dropped because of it, and its functions' owner.
+_EXTENSION_OWNERS = """
+select extname, extowner::regrole, refobjid::regrole, (select proowner::regrole from pg_proc where proname = 'citextin')
+from pg_extension e join pg_shdepend on (classid, objid, deptype) = (e.tableoid, e.oid, 'o')
+  join pg_database d on d.oid = dbid and datname = current_database()
+"""
 
 
 class Database:
@@ -237,10 +244,26 @@ def test_copy_runs_no_code_of_the_application_as_the_superuser(database: Databas
     database.sql(_PRIVILEGED_FUNCTIONS, admin=True)
     database.sql(_TRAP + _EVALUATED_BY_A_RESTORE + _REPLACEMENT + _SHADOWS)
     database.sql("create table z_admin as select 1 as a", admin=True)
+    database.sql("create extension citext")
     result = database.copy()
     assert escapes(database.directory) == []
     assert result.returncode == 0, result.stderr
     assert database.sql("select tableowner from pg_tables where tablename = 'z_admin'") == "postgres"
+    database.sql("alter extension citext update; drop extension citext")
+
+
+def test_failed_restore_ends_with_the_error_and_its_fix(database: Database) -> None:
+    columns = ", ".join(f"column_{number} text" for number in range(200))
+    database.sql(
+        f"""create function norm(t text) returns text language sql immutable as $$ select lower(t) $$;
+        create function slug(t text) returns text language sql immutable as $$ select norm(t) $$;
+        create table orders (title text, name text generated always as (slug(title)) stored, {columns})"""
+    )
+    result = database.copy()
+    quoted = "\n".join(result.stderr[-2048:].splitlines()[-scratch._LOG_LINES :])
+    assert result.returncode != 0
+    for words in ("ERROR:  function norm(text) does not exist", '"slug"', "public.orders", "with its schema"):
+        assert words in quoted, result.stderr
 
 
 @pytest.mark.parametrize("version", [pytest.param(OLD_POSTGRES, marks=pytest.mark.slow), NEW_POSTGRES])
@@ -250,11 +273,12 @@ def test_copy_keeps_objects_owners_and_privileges(database: Database, version: i
     database.sql(_ORDINARY_APP)
     database.sql(_ORDINARY_ADMIN_LAST, admin=True)
     assert database.inspect().obstacles == ()
-    before = database.dump(version)
+    before, owners = database.dump(version), database.sql(_EXTENSION_OWNERS)
     result = database.copy(version)
     assert result.returncode == 0, result.stderr
     assert database.dump(version) == before
     assert database.sql("select count, has_table_privilege('frozen', 'insert') from titles") == "1|f"
+    assert database.sql(_EXTENSION_OWNERS) == owners == "citext|app|app|postgres"
 
 
 def test_objects_that_cannot_be_copied_safely_are_refused(database: Database) -> None:
@@ -270,7 +294,9 @@ def test_objects_that_cannot_be_copied_safely_are_refused(database: Database) ->
         admin=True,
     )
     database.container.output("rm /data/escaped-domain")
-    obstacles = "\n".join(database.inspect().obstacles)
+    facts = database.inspect()
+    obstacles = "\n".join(facts.obstacles)
+    assert "remove" not in facts.remedy and "remove" in facts._replace(obstacles=("the tablespace fast",)).remedy
     for words in (
         "view public.report .* uses .*public.notes.*change its owner to app",
         "table public.typed .* uses type public.checked.*change its owner to app",
