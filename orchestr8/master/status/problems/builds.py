@@ -38,11 +38,13 @@ def waiting_builds(view: View, now: dt.datetime) -> Iterator[Problem]:
         ]
         if condition.status != "True":
             scope = f"-n {namespace}" if condition.reason == NAMESPACE_BUSY else "-A"
+            wait, period, advice = (condition.message or "").partition(". ")  # the problem's age follows its cause
+            comment = f"lists the builds, if you may read them{period}{advice}"
             yield Problem(
                 reason=BUILD_WAITING,
-                cause=f"its build on {node} is {condition.message}",
+                cause=f"its build on {node} is {wait}",
                 hurts=hurts,
-                remedy=f"orchestr8 get pods {scope} -l {BUILD_LABEL} -o wide  # lists the builds, if you may read them",
+                remedy=f"orchestr8 get pods {scope} -l {BUILD_LABEL} -o wide  # {comment}",
                 since=condition.last_transition_time,
             )
         elif delayed:

@@ -107,7 +107,10 @@ async def test_build_starts_beside_a_hung_one_and_says_what_it_waits_for(autojum
         await node.until(lambda: len(node.problems()) == 3)
         problems, shown = node.problems(), node.events["fix"][0]
         waiting = problems["pod shop/fix"]
-        assert shown.output == f"Waiting for {shown.waits_for}\n" and shown.waits_for in waiting.cause
+        assert shown.output == f"Waiting for {shown.waits_for}\n"
+        wait, limit = shown.waits_for.split(". ")
+        text = waiting.text(waiting.since + dt.timedelta(seconds=23))
+        assert f"{wait}, for 23 s. Next" in text and text.endswith(f". {limit}")
         assert f"another namespace ({since}" in waiting.cause and waiting.since is not None
         assert "bank" not in waiting.text() and "stuck" not in waiting.text()
         assert problems["pod bank/stuck"].reason == "BuildBlocking" and "shop" not in problems["pod bank/stuck"].text()
