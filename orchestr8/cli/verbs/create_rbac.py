@@ -13,6 +13,7 @@ from orchestr8.cli.options import parse_map
 from orchestr8.errors import BadRequest
 
 _GROUP = "rbac.authorization.k8s.io"
+_AUDIT_ENTRIES = "auditentries.orchestr8.io"  # exists only in permissions, so discovery does not list it
 
 
 def _with_rule_options(command: F) -> F:
@@ -103,6 +104,8 @@ def _rules(cluster: Cluster, verbs: list[str], resources: list[str], names: tupl
             group, plural = "", "*"
         elif kind.startswith("*."):
             group, plural = kind[2:], "*"
+        elif kind in (_AUDIT_ENTRIES, "auditentries"):
+            plural, _, group = _AUDIT_ENTRIES.partition(".")
         else:
             resource = cluster.find(kind)
             group, plural = resource.group, resource.plural

@@ -43,8 +43,11 @@ _PUBLIC_RESOURCES = frozenset(
 )
 
 
-def check(identity: Identity, attributes: Attributes, view: View) -> None:
-    """Raise Forbidden, with the user and the action, unless the request is allowed."""
+def check(identity: Identity, attributes: Attributes, view: View, explanation: str = "") -> None:
+    """Raise Forbidden, with the user and the action, unless the request is allowed.
+
+    ``explanation`` starts the message. It is for a permission that the user would not connect with their command.
+    """
     # Clients repeat the same requests, so cache the result. A rule that allows a request without a name allows it for
     # every name.
     allowed, wanted = view.derived(_KINDS, _new_cache), attributes
@@ -52,7 +55,8 @@ def check(identity: Identity, attributes: Attributes, view: View) -> None:
     if (key, wanted.namespace) in allowed:
         return
     if not is_allowed(identity, attributes, view):
-        raise Forbidden(denial_message(identity, attributes, view) + _suggest_namespace(identity, attributes, view))
+        denial = denial_message(identity, attributes, view) + _suggest_namespace(identity, attributes, view)
+        raise Forbidden(f"{explanation}: {denial}" if explanation else denial)
     nameless = msgspec.structs.replace(attributes, name="")
     if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
         if len(allowed) >= _CACHE_ENTRIES:

@@ -92,9 +92,9 @@ class Call:
     def may(self, attributes: Attributes) -> bool:
         return authorization.is_allowed(self.identity, attributes, self._view())
 
-    def require(self, attributes: Attributes) -> None:
+    def require(self, attributes: Attributes, explanation: str = "") -> None:
         """Raise Forbidden unless the caller has this permission."""
-        authorization.check(self.identity, attributes, self._view())
+        authorization.check(self.identity, attributes, self._view(), explanation)
         self._body.is_authorized = True
 
     def require_path(self) -> None:

@@ -44,7 +44,7 @@ async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -
             options = _with_earlier(request, reveal(view, followed.options, FollowRequest), followed)
         if options.previews:
             record.check_branch_pattern(options.previews)
-            check_may_clone(view, call.identity, app.namespace)
+            check_may_clone(view, call.identity, app.namespace, action="--previews")
         spec = record.checked(app.name, _spec_of(options.location))
         origin = ApplicationOrigin(repository=repository_name(spec.url, spec.path))
         release = replace(options.release, application=replace(options.release.application, origin=origin))

@@ -44,7 +44,11 @@ def to_delete_namespace(name: str) -> Attributes:
     return Attributes("delete", resource="namespaces", namespace=name, name=name)
 
 
-def check_may_clone(view: View, user: Identity, source: str, copy: str = "") -> None:
+def describe_needed_role(action: str) -> str:
+    return f"{action} needs a role such as cluster-admin, because it copies the namespace and its data into a new one"
+
+
+def check_may_clone(view: View, user: Identity, source: str, copy: str = "", action: str = "a clone") -> None:
     """Raise Forbidden unless the user could read the source's Secrets and data, and could remove the copy.
 
     Without ``copy``, the user must be allowed to remove any namespace.
@@ -56,7 +60,7 @@ def check_may_clone(view: View, user: Identity, source: str, copy: str = "") -> 
         Attributes("create", resource="namespaces"),
         to_delete_namespace(copy),
     ):
-        check(user, permission, view)
+        check(user, permission, view, describe_needed_role(action))
 
 
 def check_nodes(view: View) -> None:

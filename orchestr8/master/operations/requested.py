@@ -271,7 +271,7 @@ async def _queued(run: OperationRun, job: StartedJob) -> AsyncIterator[None]:
         if blocker := find_blocker():
             if blocker != announced:
                 cancel = operation_command("cancel", blocker, own.namespace)
-                run.print(NOTE, f"Waiting for operation {blocker}. To cancel that one: {cancel}")
+                run.print(NOTE, f"Waiting for operation {blocker}. Its requester can cancel it: {cancel}")
                 run.progress.step(f"waiting for operation {blocker}")
                 await run.write(phase=RUNNING)
                 announced = blocker

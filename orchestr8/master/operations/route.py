@@ -97,7 +97,11 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     )
     needed = None if is_own else operation_permission(verb, namespace, name)
     if needed is not None:
-        call.require(needed)
+        explanation, may_read = "", call.may(operation_permission("get", namespace, name))
+        if operation is not None and not operation.is_automatic and may_read:
+            requester = operation.status.requester.user
+            explanation = f"only its requester, {requester}, or a user with `patch` on operations can cancel {name}"
+        call.require(needed, explanation)
     if operation is None:
         raise NotFound(f'operations "{name}" not found in namespace "{namespace}"')
 

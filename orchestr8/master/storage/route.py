@@ -64,7 +64,7 @@ from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
-_DELEGATED = (("POST", "restore"), ("POST", "backups"), ("GET", "backups"))
+_DELEGATED = {("POST", "restore"): "restore", ("POST", "backups"): "backup", ("GET", "backups"): "list-backups"}
 _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
@@ -83,7 +83,9 @@ class _VolumeHandler:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""
         match call.rest:
             case [namespace, claim, verb] if (call.request.method, verb) in _DELEGATED:
-                call.require(operation_permission("create", namespace))
+                command = f"volume {_DELEGATED[call.request.method, verb]}"
+                explanation = f"`{command}` needs the role admin in namespace {namespace}, or `create` on operations"
+                call.require(operation_permission("create", namespace), explanation)
                 await self._store.read_barrier()
                 if verb == "restore":
                     return self._restore(call, namespace, claim)

@@ -118,6 +118,15 @@ async def test_only_a_cancellation_changes_an_operation(world, autojump_clock):
     assert ((await outcome(world)).phase, world.is_locked, world.data[0]) == ("Cancelled", False, "original")
 
 
+async def test_refused_cancellation_names_the_requester_only_to_those_who_may_read_it(world, autojump_clock):
+    await start_slow_restore(world)
+    path, requester = "/orchestr8/v1/operations/default/mine/cancel", world.operations[0].status.requester.user
+    reader, stranger = [await world.call("POST", path, {}, who=each) for each in (VIEWER, BOB)]
+    assert (reader.status, stranger.status) == (403, 403)
+    assert f"only its requester, {requester}, or a user with `patch` on operations" in reader.body.decode()
+    assert b"requester" not in stranger.body
+
+
 async def test_deleting_an_operation_cancels_it(world, autojump_clock):
     await start_slow_restore(world)
     await world.request("DELETE", f"{OPERATIONS}/mine")
