@@ -11,6 +11,7 @@
     POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
     POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
     POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
+    GET  volumes/NS/CLAIM/await-rules       respond once the nodes route the namespace's Services to its ready pods
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
 A restore or move starts an operation and follows it (master/operations/route.py). Anyone who may create operations in a
@@ -64,7 +65,12 @@ from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
-_DELEGATED = {("POST", "restore"): "restore", ("POST", "backups"): "backup", ("GET", "backups"): "list-backups"}
+_DELEGATED = {  # with the command that sends each request
+    ("POST", "restore"): "restore",
+    ("POST", "backups"): "backup",
+    ("GET", "backups"): "list-backups",
+    ("GET", "await-rules"): "restore",
+}
 _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
@@ -87,6 +93,8 @@ class _VolumeHandler:
                 explanation = f"`{command}` needs the role admin in namespace {namespace}, or `create` on operations"
                 call.require(operation_permission("create", namespace), explanation)
                 await self._store.read_barrier()
+                if verb == "await-rules":
+                    return call.stream(progress_response(lambda _: self._deps.wait_for_rules(namespace)), None)
                 if verb == "restore":
                     return self._restore(call, namespace, claim)
                 return answer_backups(self._deps, call, namespace, claim, verb)
