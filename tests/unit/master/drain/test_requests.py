@@ -129,4 +129,4 @@ async def test_a_master_without_a_worker_is_named_and_not_rebooted(tmp_path):
         assert "m1" not in (await hosts.cli("drain w1 --reboot --dry-run")).stderr
         for options in ("--dry-run", ""):
             result = await hosts.cli(f"drain -l rack=1 --reboot {options}")
-            assert result.exit_code == 0 and "not rebooted by a drain or the maintenance window: m1" in result.stderr
+            assert result.exit_code == 0 and "not rebooted by a drain: m1" in result.stderr
