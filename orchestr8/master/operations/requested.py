@@ -270,7 +270,7 @@ def _describe_blocker(run: OperationRun, blocker: Blocker) -> tuple[str, str]:
         return f"the build in pod {namespace}/{name}", f" To stop it: orchestr8 delete pod {name} -n {namespace}"
     permission = operation_permission("get", namespace, name)
     if namespace == run.operation.namespace or is_allowed(run.requester, permission, run.deps.store.view()):
-        return f"operation {name}", f" To cancel that one: {operation_command('cancel', name, namespace)}"
+        return f"operation {name}", f" Its requester can cancel it: {operation_command('cancel', name, namespace)}"
     return "a drain" if type_ == DRAIN else "an operation in another namespace", ""
 
 
