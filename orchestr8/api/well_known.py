@@ -47,6 +47,7 @@ MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
 COMPLETED_PODS = "orchestr8.io/completed-pods"  # on a ReplicaSet: comma-separated pods that count as replicas
 # On a workload: a time and the images that will follow a migration. Each new value asks for a restore point.
 BEFORE_MIGRATION = "orchestr8.io/before-migration"
+HAS_SERVED = "orchestr8.io/has-served"  # on a ReplicaSet of an application, once one of its pods has been available
 # Annotations that are not copied from a Deployment to its ReplicaSet, or back during a rollback
 NON_REVISION_ANNOTATIONS = frozenset(
     {
@@ -58,6 +59,7 @@ NON_REVISION_ANNOTATIONS = frozenset(
         MAX_REPLICAS,
         COMPLETED_PODS,
         BEFORE_MIGRATION,
+        HAS_SERVED,
     }
 )
 INGRESS_CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve

@@ -18,6 +18,7 @@ HOLD_SECONDS_MAX = 60  # as in hold.lua
 CONFIRM_SECONDS_MAX = 10.0  # how long a pod's stop may wait for the proxies
 UNSCHEDULED_SECONDS_MAX = 10.0  # after this, the pod that sites are waiting for is assumed to fit on no node
 RULES_SECONDS = 1.0  # for all nodes to load the Service rules for that pod
+BACKLOG_SECONDS = 4.0  # for the held requests to be sent, before the next hold would stop them again
 
 ServiceName = tuple[str, str]  # namespace, name
 

@@ -36,6 +36,7 @@ from orchestr8.master.app_releases import command, followers, rollout
 from orchestr8.master.app_releases.build import build_image
 from orchestr8.master.app_releases.checkout import with_checkout
 from orchestr8.master.app_releases.facts import find_image_facts, read_facts, warn_about_unapplied_values
+from orchestr8.master.app_releases.last_served import has_served, with_last_served_version
 from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
 from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
 from orchestr8.master.app_releases.site import ReleaseSite
@@ -126,6 +127,7 @@ class _Release:
             self._image_facts = await find_image_facts(session, self._request.application, before)
         while rollbacks := deployment_operations(session.view, ROLLBACK, session.namespace, self._name):
             await session.pause(f"waiting for operation {rollbacks[0].name}")
+        await rollout.wait_for_held_requests(session)
         live = await self._read()
         objects, before = await self._plan(live), live.get("Deployment")
         checked = [each if each == live.get(each["kind"]) else await self._validate(each) for each in objects]
@@ -153,7 +155,7 @@ class _Release:
             nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
             await rollout.wait_for_image(session, image, nodes)
         outdated = followers.outdated_followers(await followers.other_workloads(session), deployment)
-        was_available = before is not None and bool(before.get("status", {}).get("availableReplicas"))
+        was_available = before is not None and has_served(session.view, before)
         self._state = ReleaseState(
             image=image,
             details=details,
@@ -201,9 +203,11 @@ class _Release:
         previous = []
         for earlier in self._state.previous:
             latest = await self._session.find(earlier["kind"], earlier["metadata"]["name"]) or earlier
-            is_stopped = self._state.stops_pods and earlier is self._state.find_previous("Deployment", self._name)
-            if is_stopped and not latest["spec"]["replicas"]:
-                latest["spec"]["replicas"] = earlier["spec"]["replicas"]
+            if earlier is self._state.find_previous("Deployment", self._name):
+                if self._state.stops_pods and not latest["spec"]["replicas"]:
+                    latest["spec"]["replicas"] = earlier["spec"]["replicas"]
+                if self._state.was_available:
+                    latest = with_last_served_version(self._session.view, latest)
             previous.append(latest)
         self._state = replace(self._state, previous=previous)
 

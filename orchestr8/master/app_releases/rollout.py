@@ -9,6 +9,8 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.network.request_holds import BACKLOG_SECONDS, held_namespaces, held_services
+from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.operation import TIMED_OUT
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import Conflict
@@ -30,6 +32,7 @@ from orchestr8.master.operations.requested import OperationFailed
 
 _RETRY_SECONDS = 10.0  # a node retries a failed load every three seconds
 _REFUSED_SECONDS = 15.0
+_RESTART_SECONDS = 30.0  # after that, the release may be the repair
 _PROPAGATION_SECONDS = 0.5
 
 
@@ -60,6 +63,20 @@ async def wait_for_image(session: ReleaseSession, name: str, nodes: set[str]) ->
         if now - started >= (limits.BUILD_SECONDS if loaded else max(session.request.timeout_seconds, 60)):
             raise OperationFailed(f"timed out waiting for the image on {waiting}", "orchestr8 image list", TIMED_OUT)
         await session.pause(f"waiting for the image on {waiting}")
+
+
+async def wait_for_held_requests(session: ReleaseSession) -> None:
+    """Let a restart of the application or its database end first, because a hold that continues is not extended."""
+    has_waited = False
+    with trio.move_on_after(_RESTART_SECONDS):
+        while True:
+            slices = session.view.list(EndpointSlice, session.namespace)
+            if (session.namespace, session.name) not in held_services(slices) and not held_namespaces(slices):
+                break
+            has_waited = True
+            await session.pause("waiting for a pod that is restarting")
+    if has_waited:
+        await session.pause("sending the held requests", BACKLOG_SECONDS)
 
 
 async def wait_until_stopped(session: ReleaseSession) -> None:

@@ -29,6 +29,7 @@ class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
 
     - ``previous``: the objects that the release updates, as they were before.
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
+    - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
     - ``has_restore_point``: volumes were snapshotted, or that was attempted.
     - ``template``: the pod template as it was written, which reveals a later change by another client.
     """

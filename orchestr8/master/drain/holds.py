@@ -14,7 +14,12 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, RULES_SECONDS, UNSCHEDULED_SECONDS_MAX
+from orchestr8.api.network.request_holds import (
+    BACKLOG_SECONDS,
+    HOLD_SECONDS_MAX,
+    RULES_SECONDS,
+    UNSCHEDULED_SECONDS_MAX,
+)
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
@@ -27,7 +32,6 @@ from orchestr8.master.state.sites import site_services
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 
 _POLL_SECONDS, _RETRY_SECONDS = 0.1, 2.0
-_BACKLOG_SECONDS = 4.0  # for the held requests to be sent, before the next hold would stop them again
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,7 +64,7 @@ async def move_pods(session: DrainSession, namespace: str, planned: set[str], mo
     if away:
         await _move_group(session, namespace, away, [], is_last=False)
     while moves := _finish_harmless(session, moves):
-        await trio.sleep(_BACKLOG_SECONDS if has_moved else 0)
+        await trio.sleep(BACKLOG_SECONDS if has_moved else 0)
         view, has_moved = session.view, False
         allowed = {each: interrupted_services(view, each.pod) for each in moves if await each.evict(True)}
         sites = site_services(session.view, namespace)

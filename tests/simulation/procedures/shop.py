@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import re
 
+from orchestr8.api.images.builds import ImageHealthCheck
+
 VOLUME = "--volume /data:64Mi --storage-class disk"
+FAILING_CHECK = ImageHealthCheck(
+    command=("sh", "-c", "echo the database is missing; false"), interval_seconds=1, retries=1
+)
 
 
 def deploy(cluster, version, options="", **image):

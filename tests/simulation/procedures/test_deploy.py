@@ -7,18 +7,14 @@ import re
 import pytest
 import trio
 
-from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation import steady
 from tests.simulation.procedures.harness import simulated_cluster
-from tests.simulation.procedures.shop import VOLUME, deploy, running_commands, served
+from tests.simulation.procedures.shop import FAILING_CHECK, VOLUME, deploy, running_commands, served
 from tests.support.problems.advice import fixes
 
 MIGRATE = "--release-command 'echo $VERSION >> /data/log'"
-FAILING_CHECK = ImageHealthCheck(
-    command=("sh", "-c", "echo the database is missing; false"), interval_seconds=1, retries=1
-)
 
 
 async def test_release_command_env_file_and_followers(tmp_path, autojump_clock):

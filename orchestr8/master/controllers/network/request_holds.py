@@ -29,13 +29,14 @@ from orchestr8.api.network.request_holds import (
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
 from orchestr8.api.operation import RELEASE
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.volume import BUSY
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.access.operation_requests import deployment_operations
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.sites import site_services
-from orchestr8.master.volume_rules.pod_volumes import is_pinned
+from orchestr8.master.volume_rules.pod_volumes import is_pinned, volumes_of_pod
 from orchestr8.store.view import View
 
 RECHECK = dt.timedelta(seconds=1)  # a hold also depends on objects that the controller does not watch
@@ -74,7 +75,11 @@ def _hold_start(view: View, service: Service, slices: Sequence[EndpointSlice], n
 def _sites_mark(view: View, service: Service, before: str, now: dt.datetime) -> str:
     """Return the value of SITES_HELD, or "" if the sites do not depend on the Service or would wait in vain."""
     pods = unfinished_pods(view, service)
-    if not _is_dependency(view, service, pods) or any(_is_stranded(view, pod) for pod in pods):
+    if not _is_dependency(view, service, pods):
+        return ""
+    if any(_has_locked_volume(view, pod) for pod in pods):  # where the pod fits is known only after the operation
+        return _NO_DEADLINE
+    if any(_is_stranded(view, pod) for pod in pods):
         return ""
     if not pods or any(pod.spec.node_name for pod in pods):
         return _NO_DEADLINE
@@ -93,6 +98,10 @@ def _is_dependency(view: View, service: Service, pods: Iterable[Pod]) -> bool:
     sites = site_services(view, namespace)
     related = [service, *(each for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels))]
     return bool(sites) and may_hold_sites(service) and sites.isdisjoint(each.metadata.name for each in related)
+
+
+def _has_locked_volume(view: View, pod: Pod) -> bool:
+    return any(BUSY in each.metadata.annotations for each in filter(None, volumes_of_pod(view, pod)))
 
 
 def _is_stranded(view: View, pod: Pod) -> bool:

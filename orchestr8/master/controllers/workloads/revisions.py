@@ -24,6 +24,7 @@ from orchestr8.api.well_known import (
     CHANGE_CAUSE,
     DEPLOYMENT_REVISION,
     DESIRED_REPLICAS,
+    HAS_SERVED,
     MAX_REPLICAS,
     NON_REVISION_ANNOTATIONS,
     POD_TEMPLATE_HASH,
@@ -32,6 +33,7 @@ from orchestr8.api.well_known import (
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet, ReplicaSetSpec
 from orchestr8.api.workloads.stateful import ControllerRevision, StatefulSet
+from orchestr8.manifests.application import APPLICATION_LABEL
 from orchestr8.master.controllers.workloads.workload_pods import with_controller
 from orchestr8.master.state.object_state import is_controlled_by
 from orchestr8.store.plan import Create, Remove, Update, Write
@@ -115,6 +117,8 @@ def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_
     annotations |= {
         name: text for name, text in deployment.metadata.annotations.items() if name not in NON_REVISION_ANNOTATIONS
     }
+    if replica_set.status.available_replicas and APPLICATION_LABEL in deployment.metadata.labels:
+        annotations[HAS_SERVED] = "true"  # a failed release returns to such a revision
     before = revision_number(replica_set)
     if before < number:
         annotations[DEPLOYMENT_REVISION] = str(number)

@@ -20,6 +20,7 @@ from orchestr8.api.network.service import EndpointSlice, Service, ServicePort, S
 from orchestr8.api.pods.pod import Pod, Volume
 from orchestr8.api.pods.status import ContainerState, ContainerStateWaiting, ContainerStatus
 from orchestr8.api.pods.volumes import PersistentVolumeClaimVolumeSource
+from orchestr8.api.storage.volume import BUSY
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.controllers.network import endpoints
@@ -173,6 +174,25 @@ def test_sites_are_released_if_the_new_pod_fits_nowhere_after_the_old_one_is_gon
     world.seconds += UNSCHEDULED_SECONDS_MAX
     assert not are_sites_held(world)
     world.change(new, spec={"node_name": "n1"})
+    assert not are_sites_held(world)
+
+
+@pytest.mark.parametrize("is_cordoned", [False, True])
+def test_sites_are_held_up_to_the_time_limit_while_the_new_pod_waits_for_a_locked_volume(world, is_cordoned):
+    add_site(world)
+    world.put(with_metadata(volume("data", on="n1"), annotations={BUSY: "2999-01-01T00:00:00+00:00 move-to-n2-1"}))
+    world.put(claim(volume="data"))
+    world.change(world.get(Node, "n1", ""), spec={"unschedulable": is_cordoned})
+    volumes = (Volume(name="data", persistent_volume_claim=PersistentVolumeClaimVolumeSource(claim_name="data")),)
+    for each in (world.get(Pod, "old"), world.put(pod("new"))):
+        world.change(each, spec={"volumes": volumes})
+    delete_old_pod(world)
+    assert are_sites_held(world)
+    world.remove(world.get(Pod, "old"))
+    assert are_sites_held(world)
+    world.seconds += HOLD_SECONDS_MAX - 1
+    assert are_sites_held(world)
+    world.seconds += 1
     assert not are_sites_held(world)
 
 
