@@ -81,6 +81,8 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.drain.operation",
         "master.storage.transfer.move",
         "master.storage.transfer.restore",
+        "master.whatif.restarts",
+        "master.whatif.simulation",
     ),
 }
 # These serve requests, or background work that is not urgent.
@@ -148,7 +150,6 @@ ON_DEMAND = (
     "master.whatif.outcome",
     "master.whatif.replication",
     "master.whatif.scenarios",
-    "master.whatif.simulation",
     "master.whatif.volumes",
     "release.file",
     "release.keys",

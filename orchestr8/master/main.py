@@ -19,6 +19,7 @@ from typing import Any, Protocol
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.protocols import BackupLocation
@@ -82,6 +83,7 @@ from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.whatif.restarts import check_restart
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
@@ -406,6 +408,7 @@ def _api_deps(
         audit=context.audit,
         ask_master_host=reboots.ask,
         before_update=snapshot_before_update,
+        check_restart=functools.partial(check_restart, trio.Semaphore(limits.WHATIF_AT_ONCE)),
         executor=FairExecutor(context.clock.processor_seconds),
     )
 

@@ -6,15 +6,16 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
 import trio
 
 from orchestr8.api.meta import Object
+from orchestr8.api.pods.pod import Pod
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
@@ -24,6 +25,7 @@ from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
+from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.master_host import AskMasterHost, MasterHost, MasterHostRequest
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import Problem, RecentStatus
@@ -74,6 +76,22 @@ class AuditRecorder(Protocol):
     """The audit log (master/audit/log.py). ``record`` never blocks."""
 
     def record(self, entry: AuditEntry) -> None: ...
+
+
+class PlannedRestart(NamedTuple):
+    """The pods of one namespace that an operation is about to stop.
+
+    ``change`` returns the step with which it replaces their template or volume. No advice names ``avoided_nodes``.
+    """
+
+    pods: Sequence[Pod]
+    requester: Identity
+    change: Callable[[View], TransactionStep] | None = None
+    avoided_nodes: tuple[str, ...] = ()
+
+
+async def _allow_restart(deps: ApiDeps, plan: PlannedRestart) -> None:
+    pass
 
 
 async def _no_usage() -> Mapping[str, NodeUsage]:
@@ -143,6 +161,7 @@ class ApiDeps(FeatureDeps):
     - ``routes`` serve /orchestr8/v1/NAME (own_routes.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
       nothing to do.
+    - ``check_restart`` raises an error if pods would not start again (whatif/restarts.py). Call it before stopping any.
     - ``executor`` queues the requests of clients and background jobs. Without it, each handler has its own.
     - ``oidc`` verifies the tokens of single sign-on providers. ``verifier`` already includes it.
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
@@ -167,6 +186,7 @@ class ApiDeps(FeatureDeps):
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     connections: ConnectionPool = field(default_factory=ConnectionPool)
     before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None
+    check_restart: Callable[[ApiDeps, PlannedRestart], Awaitable[None]] = field(default=_allow_restart)
     executor: FairExecutor | None = None
     oidc: OidcAuthenticator | None = None
     real: ApiDeps | None = None

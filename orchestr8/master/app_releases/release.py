@@ -154,6 +154,8 @@ class _Release:
             running = self._stored_deployment() if recreates else None
             nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
             await rollout.wait_for_image(session, image, nodes)
+        if changes_pods or stops_pods:
+            await rollout.check_restart(session, checked)
         outdated = followers.outdated_followers(await followers.other_workloads(session), deployment)
         was_available = before is not None and has_served(session.view, before)
         self._state = ReleaseState(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
@@ -14,7 +15,10 @@ from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.operation import TIMED_OUT
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import Conflict
+from orchestr8.manifests.app_release import deployment_in
 from orchestr8.manifests.application import Document
+from orchestr8.manifests.application_update import CLAIM
+from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases.pods import (
     StartWatch,
@@ -28,7 +32,11 @@ from orchestr8.master.app_releases.pods import (
 )
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
+from orchestr8.master.controllers.workloads.rollout import rollout_bounds
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.state.batches import TransactionStep, key_of, put
+from orchestr8.master.storage.rollback.steps import replacing_all_pods
+from orchestr8.store.view import View
 
 _RETRY_SECONDS = 10.0  # a node retries a failed load every three seconds
 _REFUSED_SECONDS = 15.0
@@ -63,6 +71,25 @@ async def wait_for_image(session: ReleaseSession, name: str, nodes: set[str]) ->
         if now - started >= (limits.BUILD_SECONDS if loaded else max(session.request.timeout_seconds, 60)):
             raise OperationFailed(f"timed out waiting for the image on {waiting}", "orchestr8 image list", TIMED_OUT)
         await session.pause(f"waiting for the image on {waiting}")
+
+
+async def check_restart(session: ReleaseSession, objects: Sequence[Document]) -> None:
+    """Raise OperationFailed if the old pods would stop first, and they or their replacements could not start."""
+    running = session.view.get(Deployment, session.namespace, session.name)
+    planned = codec.from_builtins("Deployment", deployment_in(objects))
+    replicas, rolling = planned.spec.replicas, planned.spec.strategy.rolling_update
+    if running is None or not replicas:
+        return
+    if rolling and rollout_bounds(replicas, rolling.max_surge, rolling.max_unavailable).max_unavailable < replicas:
+        return  # an old pod serves until a new one does
+    claims = [codec.from_builtins(CLAIM, each) for each in objects if each["kind"] == CLAIM]
+
+    def change(view: View) -> TransactionStep:
+        new_claims = (each for each in claims if view.stored(*key_of(each)) is None)
+        return TransactionStep((), (put(replacing_all_pods(planned)), *map(put, new_claims)))
+
+    plan = PlannedRestart(pods_of(session.view, running), session.run.requester, change)
+    await session.deps.check_restart(session.deps, plan)
 
 
 async def wait_for_held_requests(session: ReleaseSession) -> None:

@@ -34,6 +34,7 @@ from orchestr8.manifests.application_update import CLAIM
 from orchestr8.manifests.databases import upgrade as objects
 from orchestr8.manifests.databases.engines import POSTGRES
 from orchestr8.manifests.databases.objects import REPLICATED_CLASS, Database, claim_name
+from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.ingress.holds import holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
@@ -89,6 +90,8 @@ class _Upgrade:
         self._state = self._run.state(_State)
         if self._state.stage < _Stage.PREPARED:
             await self._prepare()
+        if self._state.stage < _Stage.STOPPED:
+            await self._check_restart()  # again, because pulling the image may have taken minutes
         await self._holding_requests(self._switch)
         await self._finish()
 
@@ -163,11 +166,17 @@ class _Upgrade:
         await session.create(claim, dry_run=True)
         await session.client.request("DELETE", session.target(CLAIM, old.claim), dryRun="All")
         await session.client.request("PATCH", session.target("Deployment", old.name), {}, MERGE_PATCH, dryRun="All")
+        await self._check_restart()
         setting = annotations_of(old_claim).get(backup_policy.ENABLED)
         node = pod.spec.node_name or ""
         self._state = _State(old=old, new=new, facts=facts, node=node, claim=claim, backup_setting=setting)
         await self._save(old_claim_uid=old_claim["metadata"]["uid"])
         return True
+
+    async def _check_restart(self) -> None:
+        """The new server has the old one's node and resources, and the preparation proves that it has its image."""
+        run = self._run
+        await run.deps.check_restart(run.deps, PlannedRestart(self._session.server_pods(), run.requester))
 
     async def _prepare(self) -> None:
         session, state = self._session, self._state

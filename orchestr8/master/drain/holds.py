@@ -23,6 +23,7 @@ from orchestr8.api.network.request_holds import (
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites, unfinished_pods
 from orchestr8.master.drain.dependencies import interrupted_services, ready_pods
 from orchestr8.master.drain.session import DrainSession
@@ -100,6 +101,10 @@ async def _move_group(
         reason = "a pod's volume is only on this node"
         session.run.print(WARNING, f"requests for namespace {namespace} may fail until the node is back: {reason}")
         dependents = set()
+    if dependents and group:  # the hold would end in an outage of sites that are not even on this node
+        pods = [each.pod for each in group]
+        plan = PlannedRestart(pods, session.run.requester, avoided_nodes=session.options.nodes)
+        await session.deps.check_restart(session.deps, plan)
     async with contextlib.AsyncExitStack() as stack:
         if dependents:
             moving = ", ".join(f"service/{name}" for name in sorted(names))

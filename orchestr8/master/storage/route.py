@@ -34,7 +34,7 @@ from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
@@ -60,7 +60,7 @@ from orchestr8.master.storage.replication.operations import (
     UnprotectParams,
 )
 from orchestr8.master.storage.transfer import placement, sources
-from orchestr8.master.storage.transfer.manager import VolumeDataManager
+from orchestr8.master.storage.transfer.manager import VolumeDataManager, restart_check
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
@@ -69,15 +69,16 @@ _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
 
-async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
-    return await _VolumeHandler(deps).answer(call)
+async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
+    return await _VolumeHandler(deps, call.identity).answer(call)
 
 
 class _VolumeHandler:
-    def __init__(self, deps: FeatureDeps) -> None:
+    def __init__(self, deps: ApiDeps, caller: Identity) -> None:
         self._deps = deps
         self._store = deps.store
-        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+        check = restart_check(deps, caller)
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, check_restart=check)
 
     async def answer(self, call: Call) -> AnyResponse:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""

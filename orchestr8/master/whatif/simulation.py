@@ -13,7 +13,7 @@ from __future__ import annotations
 import datetime as dt
 import functools
 import math
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from weakref import WeakValueDictionary
@@ -81,10 +81,12 @@ class Trial:
 
     ``before`` is the original state. ``pods`` holds the latest version of each changed pod, by UID, in order of first
     change. ``fewest_endpoints`` holds each Service's lowest endpoint count. ``refusals`` explains why workloads' pods
-    were rejected. ``audit`` receives the entries of the requests to the copy.
+    were rejected. ``audit`` receives the entries of the requests to the copy. ``only`` names the controllers to run.
     """
 
-    def __init__(self, real: ApiDeps, cluster_cidr: str, audit: AuditRecorder | None = None) -> None:
+    def __init__(
+        self, real: ApiDeps, cluster_cidr: str, audit: AuditRecorder | None = None, only: Collection[str] = ()
+    ) -> None:
         view = real.store.view()
         self.before = State.copy_of(view, kinds.LEVEL).view()
         self.pods: dict[str, Pod] = {}
@@ -108,7 +110,7 @@ class Trial:
         selected = (
             each
             for each in controllers(settings, real.names, self.detector)
-            if each.name not in _TIME_DRIVEN_CONTROLLERS
+            if each.name not in _TIME_DRIVEN_CONTROLLERS and (each.name in only or not only)
         )
         self._controllers = [(each, KeyQueue(0.0)) for each in selected]
         self._nodes = self._workers.controller(), KeyQueue(0.0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -36,7 +37,8 @@ class Drain:
         self.deps = SimpleNamespace(
             sessions=self, store=SimpleNamespace(view=lambda: self.view, read_barrier=trio.lowlevel.checkpoint)
         )
-        self.run = SimpleNamespace(print=lambda *_: None, operation=SimpleNamespace(id="drain"))
+        self.deps.check_restart, self.options = AsyncMock(), SimpleNamespace(nodes=("n1",))
+        self.run = SimpleNamespace(print=lambda *_: None, operation=SimpleNamespace(id="drain"), requester=None)
         self.world.put(Namespace(metadata=ObjectMeta(name="kube-system")))
         self.world.put(codec.decode("Ingress", INGRESS))
         proxy = with_metadata(pod("proxy", on="n1", labels={PROXY_LABEL: "proxy"}), namespace="kube-system")
@@ -157,3 +159,12 @@ async def test_hold_ends_while_a_long_step_continues(autojump_clock):
     async with holding_sites(drain.deps, "default", "upgrade"):
         await trio.sleep(HOLD_SECONDS_MAX + 1)
         assert drain.log == ["hold", "release"]
+
+
+async def test_drain_does_not_hold_sites_for_a_pod_that_could_not_return(nursery, autojump_clock):
+    drain = Drain()
+    drain.deps.check_restart.side_effect = Conflict("it could not start again")
+    with pytest.raises(Conflict):
+        await drain.perform(nursery)
+    assert drain.log == ["evict web", "web is ready"]
+    assert [each.metadata.name for each in drain.deps.check_restart.call_args.args[1].pods] == ["db"]

@@ -138,7 +138,7 @@ def _last_seen(event: Event) -> dt.datetime:
 def _create_failure(view: View, workload: Object, why: str, since: dt.datetime | None) -> _Failure:
     cause = f"cannot create pods: {why}"
     if "quota" in why and not _admission_remedy(why):
-        return _failure(view, workload, "QuotaRefuses", cause, since, _quota_remedy(workload.metadata.namespace, why))
+        return _failure(view, workload, "QuotaRefuses", cause, since, quota_remedy(workload.metadata.namespace, why))
     return _failure(view, workload, "FailedCreate", cause, since)
 
 
@@ -164,7 +164,7 @@ def _admission_remedy(why: str) -> str:
     return ""
 
 
-def _quota_remedy(namespace: str, why: str) -> str:
+def quota_remedy(namespace: str, why: str) -> str:
     exceeded = _EXCEEDED_QUOTA.search(why)
     if exceeded is None:
         return "set the requests and limits that the quota requires, and apply the manifest again"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.images.loaded_image import FAILED, LoadedImage
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.volume_rules import image_backups as backups
 from orchestr8.master.volume_rules.backup_target import read_target
@@ -54,6 +54,22 @@ def image_problem(view: View, image: LoadedImage) -> Problem | None:
     )
 
 
+def missing_image_problem(view: View, name: str, node: str = "") -> Problem | None:
+    """Return why no node, or not ``node``, can get a built or loaded image. Only a pull can tell for other images."""
+    image = next((each for each in view.list(LoadedImage) if backups.is_named(each, name)), None)
+    if image is None:
+        if not _BUILT_NAME.fullmatch(name):
+            return None
+        cause, remedy = "the cluster no longer has this built image", _replacement(name)
+    elif backups.is_missing(view, image):
+        return image_problem(view, image)
+    elif failure := next((each for each in image.status.nodes if (each.node, each.state) == (node, FAILED)), None):
+        cause, remedy = f"{node} cannot load it: {failure.message}", "orchestr8 image list"
+    else:
+        return None
+    return Problem(reason="ImageMissing", cause=cause, hurts=f"image {name}", remedy=remedy)
+
+
 def explain_failed_pull(view: View, pod: Pod, workload: str, problem: Problem) -> Problem:
     """Correct a pod's problem if the image that it cannot pull is a built or loaded one, which is in no registry."""
     if problem.reason not in _PULL_REASONS:
@@ -61,14 +77,9 @@ def explain_failed_pull(view: View, pod: Pod, workload: str, problem: Problem) -
     specs = {each.name: each.image or "" for each in (*pod.spec.init_containers, *pod.spec.containers)}
     container = problem.cause.removeprefix("container ").partition(":")[0]
     name = specs.get(container, "")
-    image = next((each for each in view.list(LoadedImage) if backups.is_named(each, name)), None)
-    found = image_problem(view, image) if image is not None and backups.is_missing(view, image) else None
-    if found is not None:
-        why, remedy = found.cause, found.remedy
-    elif image is None and _BUILT_NAME.fullmatch(name):
-        why, remedy = "the cluster no longer has this built image", _replacement(name)
-    else:
+    if (found := missing_image_problem(view, name)) is None:
         return problem
+    why, remedy = found.cause, found.remedy
     owner, built = subject_of(workload), _BUILT_NAME.fullmatch(name)
     if built and remedy == _replacement(name) and (owner.kind, owner.name) != ("deployment", built["name"]):
         remedy += f"; then give {workload} the new image's name"

@@ -15,13 +15,17 @@ from orchestr8.store.view import View
 _BATCH_KINDS = ("job", "cronjob")  # they serve no requests, and retry by themselves
 
 
+def is_working(pod: Pod, now: dt.datetime) -> bool:
+    """A crashing container without a readiness probe is Ready for a moment after each restart."""
+    return pod.is_ready and problem_of(pod, (), now) is None
+
+
 def mark_outages(view: View, problems: Iterable[Problem], now: dt.datetime) -> list[Problem]:
     """Return the problems of workloads, raised to failures where the workload has no working pod."""
 
     @functools.cache
     def working(namespace: str) -> set[str]:
-        # A crashing container without a readiness probe is Ready for a moment after each restart.
-        pods = (pod for pod in view.list(Pod, namespace) if pod.is_ready and problem_of(pod, (), now) is None)
+        pods = (pod for pod in view.list(Pod, namespace) if is_working(pod, now))
         one_per_owner = {next(iter(pod.metadata.owner_references), pod.metadata).uid: pod for pod in pods}
         return {top_owner(view, pod) for pod in one_per_owner.values()}
 

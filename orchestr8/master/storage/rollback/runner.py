@@ -33,13 +33,13 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import Conflict, NotFound, Unavailable
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.deps import FeatureDeps, PlannedRestart
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.operations.objects import predates_restore
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
-from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.batches import TransactionStep, put
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.listing import BoundClaim
@@ -124,13 +124,16 @@ async def _begin(run: OperationRun) -> None:
     plan = await plan_rollback(deps, workload, parameters.revision, parameters.point, resumes=earlier)
     check_token(plan, parameters.token or earlier or plan.token)
     await run.write(state=plan.token)
-    await _set_template(run, workload, plan.revision, dry_run=True)
+    restored = await _set_template(run, workload, plan.revision, dry_run=True)
     action, locks = f"rollback-of-{name}", VolumeLocks(deps.store, deps.clock, deps.names)
     if (unfinished := plan.unfinished) is not None:
         mark = lock_steps.mark_of(action, run.operation)
         take_over = partial(steps.take_over_step, volumes=plan.volumes, mark=mark, record=unfinished)
         await run.commit(_Committed(unfinished, plan.revision, notes.taken_at(plan.snapshot)), take_over)
         return
+    view, step = deps.store.view(), TransactionStep((), (put(steps.replacing_all_pods(restored)),))
+    pods = [*lock_steps.pods_using(view, plan.volumes), *steps.pods_of(view, workload)]
+    await deps.check_restart(deps, PlannedRestart(pods, run.requester, lambda _: step))
 
     async def commit(mark: str) -> None:
         run.progress.step("stopping the pods that use the volumes")
@@ -164,18 +167,20 @@ async def _snapshot_present_data(deps: FeatureDeps, plan: RollbackPlan) -> Rollb
     )
 
 
-async def _set_template(run: OperationRun, workload: Workload, revision: Revision, *, dry_run: bool) -> None:
+async def _set_template(run: OperationRun, workload: Workload, revision: Revision, *, dry_run: bool) -> Workload:
     """Patch the workload as the requester, so that admission, the audit log and the history apply as usual."""
     # An automatic snapshot would pair the restored data with the outgoing images, and an undo would then choose it.
     client = ObjectClient.acting_as(dataclasses.replace(run.deps, before_update=None), run.requester)
     patch_type, patch = rollback_patch(codec.to_builtins(workload), revision)
     target = client.target(workload.api_version, workload.kind, workload.metadata.namespace, workload.metadata.name)
     content_type = JSON_PATCH if patch_type == "json" else STRATEGIC_MERGE_PATCH
-    await client.request(
+    patched = await client.request(
         "PATCH", target, patch, content_type, fieldManager=_FIELD_MANAGER, dryRun="All" if dry_run else ""
     )
     if not dry_run:
         run.print(WARNING, *client.warnings)
+    result: Workload = codec.from_builtins(workload.kind, patched)
+    return result
 
 
 async def _succeed(run: OperationRun, rollback: _LockedRollback) -> None:

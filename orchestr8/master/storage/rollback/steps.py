@@ -8,11 +8,12 @@ from collections.abc import Sequence
 import msgspec
 
 from orchestr8.api.encoding import codec
+from orchestr8.api.fields import change
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.replicas import Deployment, DeploymentStrategy, ReplicaSet
 from orchestr8.errors import Conflict
 from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
@@ -65,6 +66,13 @@ def follow_step(view: View, workload: Workload) -> TransactionStep | None:
             generation = (follower.metadata.generation or 0) + 1
             return put_step([with_metadata(codec.from_builtins(follower.kind, updated), generation=generation)])
     return None
+
+
+def replacing_all_pods(workload: Workload) -> Workload:
+    """Return the workload for a simulation in which no pod of an earlier template is created again."""
+    if not isinstance(workload, Deployment):
+        return workload
+    return change(workload, spec=change(workload.spec, strategy=DeploymentStrategy(type="Recreate")))
 
 
 def outdated_replica_sets(view: View, workload: Workload) -> list[ReplicaSet]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol, TypeVar
 
@@ -27,7 +28,8 @@ from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.messages import BACKUP_RESTORE, BackupRecord, Repository, RestoreConsent, RestoreRequest
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiStore
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.deps import ApiDeps, ApiStore, PlannedRestart
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.storage import listing
@@ -48,6 +50,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 T = TypeVar("T")
+_RestartCheck = Callable[[PersistentVolume, Destination], Awaitable[None]]
 ReadChunk = Callable[[], Awaitable[bytes | None]]
 
 
@@ -87,6 +90,7 @@ class VolumeDataManager:
     """Operations on the data of claims, over streams to their nodes.
 
     With ``stop_pods``, an operation stops the pods that use the volume. Otherwise it raises Conflict if there are any.
+    ``check_restart`` is called before pods stop.
     """
 
     def __init__(
@@ -96,8 +100,10 @@ class VolumeDataManager:
         clock: Clock,
         names: NameGenerator,
         journal: ReplacementJournal | None = None,
+        check_restart: _RestartCheck | None = None,
     ) -> None:
         self._journal = journal
+        self._check_restart = check_restart
         self._store = store
         self._sessions = sessions
         self._clock = clock
@@ -249,15 +255,17 @@ class VolumeDataManager:
 
         journal = self._journal
 
-        def check_pods() -> None:
+        async def check_pods() -> None:
             if stop_pods:
                 lock_steps.check_replaceable(self._store.view(), (volume,))
+                if self._check_restart is not None:
+                    await self._check_restart(volume, to)
             elif stop_pods is not None:
                 lock_steps.check_unused(self._store.view(), (volume,))
 
         async def work(mark: str) -> T:
             async def free_volume(*, to_switch: bool = True) -> None:
-                check_pods()
+                await check_pods()  # the cluster may have changed while the data was copied
                 progress.step("stopping the pods")
                 await self._locks.stop_pods((volume,), mark)
                 if to_switch and journal is not None:
@@ -266,7 +274,8 @@ class VolumeDataManager:
                     await journal.run.commit(state, lambda view: lock_steps.pin_step(view, (volume,), mark))
                 progress.step("switching to the new data")
 
-            check_pods()  # a pod may have been scheduled before the lock was written
+            if not stop_pods:
+                await check_pods()  # a pod may have been scheduled before the lock was written
             if journal is not None:  # its undo discards the copy, which a retry may still need
                 result = await fill(free_volume)
                 await journal.run.succeed(
@@ -286,7 +295,7 @@ class VolumeDataManager:
                 raise
             return result
 
-        check_pods()
+        await check_pods()
         return await self._locks.held((volume,), operation, work, journal.run.operation if journal else None)
 
     async def _write(
@@ -320,6 +329,17 @@ class VolumeDataManager:
             current = lock_steps.current_volume(self._store.view(), volume)
             if lock_steps.holder_of(current) == mark or not placement.is_on(self._store.view(), volume, to.node):
                 raise
+
+
+def restart_check(deps: ApiDeps, requester: Identity) -> _RestartCheck:
+    """Return the check that a volume's pods can run with its data at the destination, and where it is now."""
+
+    async def check(volume: PersistentVolume, to: Destination) -> None:
+        pods = lock_steps.pods_using(deps.store.view(), (volume,))
+        switch = partial(placement.commit_step, volume=volume, mark="", to=to)  # the simulation has no locks
+        await deps.check_restart(deps, PlannedRestart(pods, requester, switch))
+
+    return check
 
 
 async def undo_replacement(run: OperationRun) -> str:

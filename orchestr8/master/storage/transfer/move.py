@@ -12,7 +12,12 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.transfer import placement
-from orchestr8.master.storage.transfer.manager import ReplacementJournal, ReplacementState, VolumeDataManager
+from orchestr8.master.storage.transfer.manager import (
+    ReplacementJournal,
+    ReplacementState,
+    VolumeDataManager,
+    restart_check,
+)
 from orchestr8.rpc.methods.volumes import WriteResult
 
 
@@ -32,5 +37,6 @@ async def perform_move(run: OperationRun) -> None:
         is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
         return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
 
-    manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, ReplacementJournal(run, result))
+    journal, check = ReplacementJournal(run, result), restart_check(deps, run.requester)
+    manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal, check)
     await manager.move(bound, to, run.progress, stop_pods=parameters.stop_pods)

@@ -45,7 +45,12 @@ from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
 from orchestr8.master.storage.transfer import placement, sources
-from orchestr8.master.storage.transfer.manager import ReplacementJournal, ReplacementState, VolumeDataManager
+from orchestr8.master.storage.transfer.manager import (
+    ReplacementJournal,
+    ReplacementState,
+    VolumeDataManager,
+    restart_check,
+)
 from orchestr8.master.storage.transfer.placement import Destination
 from orchestr8.master.storage.transfer.sizing import sized_for_backup, sized_for_data
 from orchestr8.master.storage.transfer.sources import LATEST
@@ -145,8 +150,8 @@ class ClaimRestore:
         def result(left_out: FileNotes | None) -> RestorePlan:
             return msgspec.structs.replace(source.plan, left_out=left_out or FileNotes())
 
-        journal = ReplacementJournal(run, result, source)
-        manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal)
+        journal, check_restart = ReplacementJournal(run, result, source), restart_check(run.deps, self._requester)
+        manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal, check_restart)
         volume = await self.provisioned(to)
         if source.backup is None:
             await manager.restore_trash(volume, to, source.plan.source, run.progress)
