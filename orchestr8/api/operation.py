@@ -104,11 +104,29 @@ class OutputLine(msgspec.Struct, frozen=True, array_like=True):
     text: str
 
 
+class ServedBefore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The sites that answered before an operation stopped pods, and the workloads that had a working one."""
+
+    hosts: tuple[str, ...] = ()
+    workloads: tuple[str, ...] = ()
+
+
+class SiteOutage(msgspec.Struct, frozen=True):
+    """A site that an operation has left down. The leader removes the record when the site answers again."""
+
+    host: str
+    ingress: str
+    cause: str
+    remedy: str
+    since: dt.datetime
+
+
 class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """``committed`` is set once the operation may have changed data, and ``state`` is what it then needs to resume.
 
     ``revision`` is the store's revision at the last write, which reveals a later restore of the cluster's state.
     ``stops_target`` is set if a release scales its Deployment to zero for the release command.
+    ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` tells later revocations of the requester from earlier ones. It is not part of
     ``requester``, because earlier releases would then compute another seal.
@@ -122,6 +140,9 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     total_bytes: int = 0
     output: tuple[OutputLine, ...] = ()
     result: Any = None
+    undo_outcome: str | None = None
+    served: ServedBefore | None = None
+    outages: tuple[SiteOutage, ...] = ()
     error: OperationFailure | None = None
     started_at: dt.datetime | None = None
     updated_at: dt.datetime | None = None

@@ -104,9 +104,17 @@ def proxy_problem(address: str, result: ProxyResult) -> str:
     return "" if isinstance(result, int) or result == UNREACHABLE else f"the proxy on {address} {result}"
 
 
+def is_answer(result: ProxyResult | None) -> bool:
+    return isinstance(result, int) and result < 500
+
+
+def is_server_error(result: ProxyResult | None) -> bool:
+    return isinstance(result, int) and result >= 500
+
+
 def server_error(report: Document, results: Mapping[str, ProxyResult]) -> str:
     """Describe a server error of the application itself, or return ""."""
-    errors = (each for each in results.values() if isinstance(each, int) and each >= 500)
+    errors = (each for each in results.values() if is_server_error(each))
     return next((f"{report['url']}/ responds with {status}" for status in errors), "")
 
 

@@ -79,6 +79,8 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.databases.upgrade",
         "master.drain.hosts",
         "master.drain.operation",
+        "master.ingress.outages",
+        "master.status.operation_checks",
         "master.storage.transfer.move",
         "master.storage.transfer.restore",
         "master.whatif.restarts",

@@ -8,6 +8,7 @@ from typing import Any
 
 import trio
 
+from orchestr8.api.operation import STORED_KIND
 from orchestr8.config import MasterSettings
 from orchestr8.error_boundary import run_with_restarts
 from orchestr8.master.apiserver.admission.own_writes import OwnWriteAdmission
@@ -25,12 +26,13 @@ from orchestr8.master.controllers.network.kubernetes_service import maintain_kub
 from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
 from orchestr8.master.drain.maintenance import MAINTENANCE_JOBS
 from orchestr8.master.ingress.acme.issuer import run_issuer
+from orchestr8.master.ingress.outages import outage_jobs
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.operation_types import OPERATION_TYPES
 from orchestr8.master.operations.requested import requested_operations
-from orchestr8.master.operations.runner import run_operations
+from orchestr8.master.operations.runner import JobSource, run_operations
 from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.storage.jobs import STORAGE_JOBS
 from orchestr8.master.trust.keeper import TrustKeeper
@@ -44,6 +46,7 @@ JOB_SOURCES = (
     *CLONE_JOBS,
     IMAGE_JOBS,
     MAINTENANCE_JOBS,
+    JobSource("the check of a site that is down", outage_jobs, subjects=(STORED_KIND,)),
 )
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import DATABASE_UPGRADE, RELEASE, Operation
+from orchestr8.api.operation import DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, ROLLBACK, Operation
 from orchestr8.master.app_releases.release import perform_release
 from orchestr8.master.app_releases.undo import undo_release
 from orchestr8.master.clones.operation import perform_clone, undo_clone
@@ -11,6 +13,7 @@ from orchestr8.master.clones.request import CLONE
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade
 from orchestr8.master.drain.operation import perform_drain, undo_drain
 from orchestr8.master.operations.requested import OperationType
+from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
 from orchestr8.master.storage.jobs import STORAGE_OPERATIONS
 
 
@@ -29,4 +32,10 @@ OPERATION_TYPES = {
     DRAIN: OperationType(perform_drain, _drain_subject, undo_drain),
     DATABASE_UPGRADE: OperationType(perform_upgrade, _database_volume, undo_upgrade),
     CLONE: OperationType(perform_clone, lambda operation: operation.spec.target, undo_clone),
+}
+# These types stop pods. They end by storing their result, and succeed only after a check. A release checks by itself.
+OPERATION_TYPES |= {
+    name: kind._replace(perform=partial(perform_and_confirm, kind), undo=partial(undo_and_confirm, kind))
+    for name, kind in OPERATION_TYPES.items()
+    if name in (MOVE, RESTORE, ROLLBACK, DATABASE_UPGRADE)
 }

@@ -257,7 +257,7 @@ def undo_rollouts(
             with contextlib.suppress(NotFound):
                 wait_rolled_out(cluster, other, other.namespace, wait_seconds)
     elif restarted:
-        echo("The pods are still starting, so the application may not respond yet. To wait for them:")
+        echo("If pods are still starting, wait for them with:")
         for each in restarted:
             echo(f"  orchestr8 rollout status {each.text} -n {each.namespace}")
 

@@ -42,7 +42,9 @@ from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
 from orchestr8.master.app_releases.site import ReleaseSite
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.app_releases.undo import describe_lost_options
+from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
+from orchestr8.master.status.operation_checks import record_served
 from orchestr8.master.storage.rollback.automatic import take_restore_point
 
 _SERVING_KINDS = ("Deployment", "Service", "Ingress")  # the other objects must exist for the release command
@@ -89,6 +91,7 @@ class _Release:
                     await step()
                     await self._save(stage=stage)
             await self._update_followers()
+            await self._written_deployment()  # the followers may have taken minutes
         except rollout.TemplateReplaced:
             await self._save(previous=[])  # an undo would discard the other client's change
             raise
@@ -156,6 +159,7 @@ class _Release:
             await rollout.wait_for_image(session, image, nodes)
         if changes_pods or stops_pods:
             await rollout.check_restart(session, checked)
+        await record_served(self._run, ingress_hosts(live.get("Ingress")))
         outdated = followers.outdated_followers(await followers.other_workloads(session), deployment)
         was_available = before is not None and has_served(session.view, before)
         self._state = ReleaseState(
@@ -208,7 +212,7 @@ class _Release:
             if earlier is self._state.find_previous("Deployment", self._name):
                 if self._state.stops_pods and not latest["spec"]["replicas"]:
                     latest["spec"]["replicas"] = earlier["spec"]["replicas"]
-                if self._state.was_available:
+                if self._state.was_available and latest["spec"]["template"] == earlier["spec"]["template"]:
                     latest = with_last_served_version(self._session.view, latest)
             previous.append(latest)
         self._state = replace(self._state, previous=previous)
@@ -248,6 +252,8 @@ class _Release:
             hint = "fix the application, or name a page that shows its health with --health-path"
             raise OperationFailed(f"{name} has started, but {server_error}", hint)
         session.warn(*filter(None, [server_error]))
+        if not server_error:
+            await end_outage(session.deps, session.namespace, self._host)
         self._state = replace(state, site=report)
 
     async def _update_followers(self) -> None:

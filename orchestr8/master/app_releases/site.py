@@ -1,43 +1,31 @@
-"""Prepare the cluster for a release's host name, and check that every proxy serves the site.
-
-A master may be unable to reach a node's ports, so each request is tunnelled through the node's own connection.
-"""
+"""Prepare the cluster for a release's host name, and check that every proxy serves the site."""
 
 from __future__ import annotations
-
-import re
-import ssl
-from urllib.parse import urlsplit
 
 import msgspec
 import trio
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
 from orchestr8.api.operation import NOTE, TIMED_OUT, WORK_FAILED
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
-from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests import site_check
 from orchestr8.manifests.application import Document
 from orchestr8.manifests.site_check import ProxyResult, SiteObstacle
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
-from orchestr8.master.apiserver.pod_connections import PodStream
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import NAMESPACE, controller
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
+from orchestr8.master.ingress.site_probe import request_site
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.status.problems.cluster import pod_problem
-from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
 
 _POLL_SECONDS = 0.1
 _SERVER_ERROR_SECONDS = 3.0  # an old pod may still receive a request, and an application may be warming up
-_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
-_STATUS_BYTES = len("HTTP/1.1 200")
 
 
 class ReleaseSite:
@@ -107,7 +95,9 @@ class ReleaseSite:
             return site_check.certificate_obstacle(report, self._host, self._ingress, failures, self._old_failures)
 
         async def request(proxy: Pod) -> None:
-            results[proxy.spec.node_name or ""] = await self._request(proxy, report)
+            results[proxy.spec.node_name or ""] = await request_site(
+                session.deps, proxy, report["url"], report["certificate"]
+            )
 
         async with trio.open_nursery() as nursery:
             for proxy in (each for each in pods if each.is_ready and not each.metadata.deletion_timestamp):
@@ -121,30 +111,3 @@ class ReleaseSite:
         about = f"involvedObject.kind=Ingress,involvedObject.name={self._ingress}"
         selector = f"{about},reason={site_check.CERTIFICATE_FAILED}"
         return site_check.certificate_failures(await session.list_objects("Event", fieldSelector=selector), self._host)
-
-    async def _request(self, proxy: Pod, report: Document) -> ProxyResult:
-        url = urlsplit(report["url"])
-        params = ForwardParams(proxy.metadata.uid, url.port or HTTPS_PORT, proxy.status.pod_ip)
-        # The leader may not trust the issuer, so the certificate is compared with the expected one instead.
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        problem, sessions, response = site_check.UNREACHABLE, self._session.deps.sessions, b""
-        try:
-            with trio.fail_after(site_check.RESPONSE_SECONDS):
-                async with POD_PORT_FORWARD.open_on(sessions, proxy.spec.node_name or "", params) as tunnel:
-                    problem = site_check.OLD_CERTIFICATE
-                    stream = trio.SSLStream(PodStream(tunnel), context, server_hostname=self._host)
-                    await stream.do_handshake()
-                    if stream.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(report["certificate"]):
-                        return problem
-                    problem = site_check.NO_RESPONSE
-                    await stream.send_all(
-                        f"GET / HTTP/1.1\r\nHost: {url.netloc}\r\nUser-Agent: orchestr8\r\n\r\n".encode()
-                    )
-                    while len(response) < _STATUS_BYTES and (data := await stream.receive_some()):
-                        response += data
-        except (Orchestr8Error, trio.BrokenResourceError, trio.TooSlowError) as error:
-            if "CERTIFICATE_REQUIRED" in str(error.__cause__):
-                return site_check.NEEDS_CLIENT_CERTIFICATE
-            return site_check.REFUSES if "inside the pod" in str(error) else problem
-        return int(match[1]) if (match := _STATUS_LINE.match(response)) else problem

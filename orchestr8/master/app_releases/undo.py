@@ -14,7 +14,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, revisions_among
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.application import APPLICATION_LABEL, Document
-from orchestr8.manifests.application_update import CLAIM
+from orchestr8.manifests.application_update import CLAIM, ingress_hosts
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases.command import stop_command
 from orchestr8.master.app_releases.facts import warn_about_unapplied_values
@@ -22,8 +22,11 @@ from orchestr8.master.app_releases.rollout import wait_for_rollout, wait_for_ser
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state
 from orchestr8.master.operations.requested import OperationRun, is_transient
+from orchestr8.master.status.operation_checks import describe_outages
+from orchestr8.master.storage.rollback.claims import snapshot_claims
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
+_RUNNING_AGAIN, _STILL_RUNNING = "The previous version is running again", "The previous version is still running"
 
 
 async def undo_release(run: OperationRun) -> str:
@@ -37,10 +40,27 @@ async def undo_release(run: OperationRun) -> str:
             raise
         outcome = f"The previous version could not be restored: {error.message}"
     await warn_about_unapplied_values(session)
-    if state.has_restore_point and state.runs_command and state.stage >= ReleaseStage.COMMAND_STARTED:
+    hosts = ingress_hosts(state.find_previous("Ingress", session.name))
+    has_migrated = state.runs_command and state.stage >= ReleaseStage.COMMAND_STARTED
+    may_have_written = has_migrated or state.stage >= ReleaseStage.COMMAND_SUCCEEDED
+    outages = await describe_outages(run, _repair_command(session) if may_have_written else "", hosts)
+    if outages and outcome in (_RUNNING_AGAIN, _STILL_RUNNING):
+        outcome = "The previous version is in place, but no longer works"
+    data = "Changes of the release command to data remain" if has_migrated and state.has_restore_point else ""
+    if data and not outages:
         command = f"orchestr8 rollout history deploy/{session.name} -n {session.namespace}"
-        outcome += f". Changes of the release command to data remain. For the restore point from before it: {command}"
-    return ". ".join(filter(None, (outcome.removeprefix(". "), describe_lost_options(session))))
+        data += f". For the restore point from before it: {command}"
+    return ". ".join(filter(None, (outcome, data, describe_lost_options(session), outages)))
+
+
+def _repair_command(session: ReleaseSession) -> str:
+    """Return the command that restores the data. An application may also migrate when it starts."""
+    target = f"deploy/{session.name} -n {session.namespace}"
+    if not snapshot_claims(session.view, session.namespace)[0]:
+        return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fixed version"
+    if session.run.operation.status.served is None:  # the site was down before this release's restore point
+        return f"orchestr8 rollback {target} --to-point POINT  # the points: orchestr8 rollout history {target}"
+    return f"orchestr8 rollback {target} --with-data  # discards the writes since the release began"
 
 
 def describe_lost_options(session: ReleaseSession) -> str:
@@ -77,10 +97,12 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
         return ""
     if is_written or state.stops_pods:
         session.start_timeout(_UNDO_SECONDS)
-        await wait_for_rollout(session, session.name)
+        await wait_for_rollout(session, session.name, before["spec"]["template"] if is_written else None)
         await wait_for_service_rules(session)
+    elif not live.get("status", {}).get("availableReplicas"):
+        return f"The previous version is unchanged, but has no ready pod: see `orchestr8 why deploy/{session.name}`"
     was_stopped = state.stops_pods or (is_written and before["spec"]["strategy"]["type"] == "Recreate")
-    return f"The previous version is {'running again' if was_stopped else 'still running'}"
+    return _RUNNING_AGAIN if was_stopped else _STILL_RUNNING
 
 
 def _restarted(live: Document, before: Document) -> Document:

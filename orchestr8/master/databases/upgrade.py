@@ -100,7 +100,8 @@ class _Upgrade:
         self._state, session.may_cancel = state, False
         if state.stage == _Stage.OPENING:
             if not await self._uses_new_claim():
-                return f"The claims {state.old.claim} and {state.new.claim} were both kept"
+                kept = f"The claims {state.old.claim} and {state.new.claim} were both kept"
+                return f"{kept}. The Deployment does not use {state.new.claim}, which may have newer writes"
             await self._holding_requests(self._open)
             await self._finish()
             return ""
@@ -248,6 +249,8 @@ class _Upgrade:
 
         session, state = self._session, self._state
         await session.change(CLAIM, state.new.claim, resume_backups)
+        if not await self._uses_new_claim():  # the Deployment may be back on the claim that is deleted next
+            raise self._changed_meanwhile()
         old = session.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.old.claim)
         if old is not None and state.old_claim_uid in ("", old.metadata.uid):
             await scratch.delete_object(session.client, old)
@@ -256,7 +259,7 @@ class _Upgrade:
             f"{session.name} runs PostgreSQL {self._version} on the claim {state.new.claim}.",
             f"The claim {state.old.claim} was deleted. To see its data: orchestr8 volume list --deleted",
         )
-        await self._run.succeed({})
+        await self._run.write(result={})
 
     async def _restart_old(self) -> None:
         def restart(live: Document) -> Document:

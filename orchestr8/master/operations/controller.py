@@ -62,6 +62,7 @@ def _expire(operations: list[Operation], now: dt.datetime) -> Plan:
         updated_at = operation.status.updated_at
         return updated_at + KEPT_FOR if updated_at and updated_at.tzinfo and updated_at.year < dt.MAXYEAR else now
 
+    operations = [each for each in operations if not each.status.outages]  # the status reports these
     ended = sorted((each for each in operations if each.is_finished or each.is_automatic), key=expires_at)
     surplus = {each.name for each in [each for each in ended if not each.is_automatic][:-KEPT_MAX]}
     removals = tuple(Remove(each.obj) for each in ended if expires_at(each) <= now or each.name in surplus)

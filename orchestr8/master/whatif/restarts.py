@@ -27,6 +27,7 @@ from orchestr8.master.status.problems.failed_writes import quota_remedy
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
 from orchestr8.master.status.problems.outages import is_working
 from orchestr8.master.status.problems.owners import top_owner
+from orchestr8.master.status.problems.releases import recorded_outages
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.provisioning import volume_binding
 from orchestr8.master.volume_rules.pod_volumes import volumes_of_pod
@@ -80,7 +81,8 @@ class _RestartTrial:
         if plan.change is None:
             return unchanged
         await propose_steps(trial.deps, plan.change, self._stop_step)
-        return await self._find_obstacle("again") or unchanged
+        is_repair = bool(recorded_outages(trial.before, self._namespace))  # an undo would not help the site
+        return await self._find_obstacle("again") or ("" if is_repair else unchanged)
 
     def _unlock_step(self, view: View) -> TransactionStep:
         volumes = {each.metadata.name: each for pod in self._plan.pods for each in volumes_of_pod(view, pod) if each}

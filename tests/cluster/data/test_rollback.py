@@ -55,7 +55,7 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     assert app_images() <= {WEB}
     assert query("select * from users") == "ann|ann@example.org"
 
-    undo = output.partition("To undo this rollback: orchestr8 ")[2].partition("The pods are still starting")[0].split()
+    undo = output.partition("To undo this rollback: orchestr8 ")[2].partition("If pods are still starting")[0].split()
     cluster.cli(*undo, "--yes", timeout_seconds=180)
     assert query("select * from users order by name").split() == ["ann", "bob"]
     space.live_pods("app", 1)

@@ -49,6 +49,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.unserved_addresses,
     store_usage.large_namespaces,
     releases.stopped_applications,
+    releases.down_sites,
     builds.waiting_builds,
     failed_writes.failed_writes,
     workloads.pending_claims,

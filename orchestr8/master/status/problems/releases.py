@@ -1,13 +1,13 @@
-"""Report the applications that a release has stopped for its release command. Pure."""
+"""Report the applications that a release has stopped, and the sites that an operation has left down. Pure."""
 
 from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
 
-from orchestr8.api.operation import operation_command
+from orchestr8.api.operation import SiteOutage, operation_command
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.master.access.operation_requests import unfinished_requests
+from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
@@ -25,4 +25,21 @@ def stopped_applications(view: View, now: dt.datetime, namespace: str | None = N
                 cause=f"stopped by {each.name}, whose release command needs its volume",
                 hurts=affected_object(deployment.kind, each.namespace, name),
                 remedy=f"{cancel}  # or wait for it: {follow}",
+            ).as_outage()
+
+
+def recorded_outages(view: View, namespace: str) -> dict[str, SiteOutage]:
+    return {outage.host: outage for each in operations_in(view, namespace) for outage in each.status.outages}
+
+
+def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for each in operations_in(view):
+        for outage in each.status.outages:
+            yield Problem(
+                reason="SiteDown",
+                cause=f"the site {outage.host} is down: {outage.cause} after operation {each.name}",
+                hurts=affected_object("Ingress", each.namespace, outage.ingress),
+                remedy=outage.remedy,
+                since=outage.since,
+                lasting=True,
             ).as_outage()

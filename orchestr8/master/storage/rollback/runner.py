@@ -3,7 +3,7 @@
 1. Lock the volumes, stop their pods and snapshot the present data. If the leader dies, the next one starts again.
 2. Commit: pin the locks, and record the rollback on the volumes and the revision in the operation.
 3. Roll the volumes back, set the template, and stop the pods with other images, including those of its followers.
-4. Unlock the volumes and record the success.
+4. Unlock the volumes and record the result.
 
 No pod can use the data between steps 2 and 4, so the new image never reaches the old data, even over the network.
 Step 3 is idempotent. If it fails, the volumes get the data that matches the template which the workload has by then.
@@ -188,7 +188,7 @@ async def _succeed(run: OperationRun, rollback: _LockedRollback) -> None:
     result = {"revision": record.revision, "undoRevision": record.undo_revision, "undoPoint": record.undo_snapshot}
     if (restored_to := run.state(_Committed).restored_to) is not None:
         await propose_steps(run.deps, lambda view: outdate_jobs_step(view, rollback.namespace, restored_to))
-    await run.succeed(result, rollback.unlock_step)
+    await run.write(rollback.unlock_step, result=result)
     await rollback.announce_success()
 
 

@@ -4,7 +4,7 @@ This module does the I/O, and placement.py makes the decisions. The new data is 
 volume locked. Only then are the pods stopped and the data switched, and a single transaction assigns the volume to its
 new node and releases the lock. If anything fails earlier, the volume is unchanged.
 
-A stored operation commits just before the switch, and records its success in that last transaction.
+A stored operation commits just before the switch, and records its result in that last transaction.
 """
 
 from __future__ import annotations
@@ -278,9 +278,8 @@ class VolumeDataManager:
                 await check_pods()  # a pod may have been scheduled before the lock was written
             if journal is not None:  # its undo discards the copy, which a retry may still need
                 result = await fill(free_volume)
-                await journal.run.succeed(
-                    journal.result(result), lambda view: placement.commit_step(view, volume, mark, to)
-                )
+                switch = partial(placement.commit_step, volume=volume, mark=mark, to=to)
+                await journal.run.write(switch, result=journal.result(result))
                 return result
             try:
                 result = await fill(free_volume)
