@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
@@ -73,7 +72,7 @@ async def wait_for_image(session: ReleaseSession, name: str, nodes: set[str]) ->
         await session.pause(f"waiting for the image on {waiting}")
 
 
-async def check_restart(session: ReleaseSession, objects: Sequence[Document]) -> None:
+async def check_restart(session: ReleaseSession, objects: list[Document]) -> None:
     """Raise OperationFailed if the old pods would stop first, and they or their replacements could not start."""
     running = session.view.get(Deployment, session.namespace, session.name)
     planned = codec.from_builtins("Deployment", deployment_in(objects))
