@@ -8,13 +8,14 @@ from __future__ import annotations
 import copy
 from contextlib import suppress
 
+from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.well_known import NON_REVISION_ANNOTATIONS
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, revisions_among
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.application import APPLICATION_LABEL, Document
-from orchestr8.manifests.application_update import CLAIM, ingress_hosts
+from orchestr8.manifests.application_update import CLAIM
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases.command import stop_command
 from orchestr8.master.app_releases.facts import warn_about_unapplied_values
@@ -40,7 +41,8 @@ async def undo_release(run: OperationRun) -> str:
             raise
         outcome = f"The previous version could not be restored: {error.message}"
     await warn_about_unapplied_values(session)
-    hosts = ingress_hosts(state.find_previous("Ingress", session.name))
+    ingress = session.view.get(Ingress, session.namespace, session.name)
+    hosts = [rule.host or "" for rule in ingress.spec.rules] if ingress is not None else []
     has_migrated = state.runs_command and state.stage >= ReleaseStage.COMMAND_STARTED
     may_have_written = has_migrated or state.stage >= ReleaseStage.COMMAND_SUCCEEDED
     outages = await describe_outages(run, _repair_command(session) if may_have_written else "", hosts)

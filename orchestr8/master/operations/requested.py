@@ -331,10 +331,11 @@ async def _undo(run: OperationRun, kind: OperationType) -> None:
             raise
     if not run.operation.is_finished:
         message = f"{failure.message.rstrip().rstrip('.')}. {outcome}" if outcome else failure.message
+        hint = "" if run.operation.status.outages else failure.hint  # the outcome names the more urgent step
         await run.finish(
             lambda view: kind.release(view, run.operation),
             phase=CANCELLED if is_cancelled(run.deps.store.view(), run.operation) else FAILED,
-            error=msgspec.structs.replace(failure, message=message),
+            error=msgspec.structs.replace(failure, message=message, hint=hint),
             message=message,
         )
 
