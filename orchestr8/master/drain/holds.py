@@ -28,11 +28,12 @@ from orchestr8.master.controllers.network.request_holds import expects_pod, may_
 from orchestr8.master.drain.dependencies import interrupted_services, ready_pods
 from orchestr8.master.drain.session import DrainSession
 from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 
-_POLL_SECONDS, _RETRY_SECONDS = 0.1, 2.0
+_POLL_SECONDS, _RETRY_SECONDS, _RECHECK_SECONDS = 0.1, 2.0, 10.0
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,9 +103,7 @@ async def _move_group(
         session.run.print(WARNING, f"requests for namespace {namespace} may fail until the node is back: {reason}")
         dependents = set()
     if dependents and group:  # the hold would end in an outage of sites that are not even on this node
-        pods = [each.pod for each in group]
-        plan = PlannedRestart(pods, session.run.requester, avoided_nodes=session.options.nodes)
-        await session.deps.check_restart(session.deps, plan)
+        await _check_restart(session, [each.pod for each in group])
     async with contextlib.AsyncExitStack() as stack:
         if dependents:
             moving = ", ".join(f"service/{name}" for name in sorted(names))
@@ -116,6 +115,20 @@ async def _move_group(
         # A site's readiness probe may fail while its database is away, so wait for the sites too.
         if (dependents or not is_last) and not await _wait_until_ready(session, namespace, names | dependents):
             session.run.print(WARNING, f"requests for namespace {namespace} may fail until its pods are ready again")
+
+
+async def _check_restart(session: DrainSession, pods: list[Pod]) -> None:
+    """Nobody can answer a refusal in the maintenance window, so that drain waits instead, until its timeout."""
+    plan, announced = PlannedRestart(pods, session.run.requester, avoided_nodes=session.options.nodes), ""
+    while True:
+        try:
+            return await session.deps.check_restart(session.deps, plan)
+        except OperationFailed as refusal:
+            if session.options.window is None:
+                raise
+            if refusal.message != announced:
+                session.run.print(NOTE, announced := refusal.message)
+        await trio.sleep(_RECHECK_SECONDS)
 
 
 async def _wait_until_ready(session: DrainSession, namespace: str, names: Collection[str]) -> bool:

@@ -22,6 +22,7 @@ from orchestr8.errors import Conflict
 from orchestr8.master.drain.holds import PodMove, move_pods, plan_holds
 from orchestr8.master.drain.session import DrainState
 from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.operations.requested import OperationFailed
 from tests.support.controllers.cluster import World, pod, replica_set, template
 
 INGRESS = b"""{"metadata": {"name": "web", "namespace": "default"},
@@ -37,7 +38,7 @@ class Drain:
         self.deps = SimpleNamespace(
             sessions=self, store=SimpleNamespace(view=lambda: self.view, read_barrier=trio.lowlevel.checkpoint)
         )
-        self.deps.check_restart, self.options = AsyncMock(), SimpleNamespace(nodes=("n1",))
+        self.deps.check_restart, self.options = AsyncMock(), SimpleNamespace(nodes=("n1",), window=None)
         self.run = SimpleNamespace(print=lambda *_: None, operation=SimpleNamespace(id="drain"), requester=None)
         self.world.put(Namespace(metadata=ObjectMeta(name="kube-system")))
         self.world.put(codec.decode("Ingress", INGRESS))
@@ -163,8 +164,16 @@ async def test_hold_ends_while_a_long_step_continues(autojump_clock):
 
 async def test_drain_does_not_hold_sites_for_a_pod_that_could_not_return(nursery, autojump_clock):
     drain = Drain()
-    drain.deps.check_restart.side_effect = Conflict("it could not start again")
-    with pytest.raises(Conflict):
+    drain.deps.check_restart.side_effect = OperationFailed("it could not start again")
+    with pytest.raises(OperationFailed):
         await drain.perform(nursery)
     assert drain.log == ["evict web", "web is ready"]
     assert [each.metadata.name for each in drain.deps.check_restart.call_args.args[1].pods] == ["db"]
+
+
+async def test_maintenance_window_waits_until_the_pod_could_return(nursery, autojump_clock):
+    drain = Drain()
+    drain.options.window = "open"
+    drain.deps.check_restart.side_effect = [OperationFailed("it could not start again"), None]
+    await drain.perform(nursery)
+    assert drain.deps.check_restart.call_count == 2 and "db is ready" in drain.log
