@@ -15,14 +15,12 @@ def known_fault(value: object, fault: str) -> object:
 
 
 SCENARIOS = [
-    known_fault("seed=467 copy=2; 0s move shop; 1s deploy shop good", "a deploy during a move holds no requests"),
-    known_fault("seed=1169 copy=2; 0s move shop; 2s deploy shop crash", "a deploy during a move is not undone"),
-    known_fault(
-        "seed=2887 copy=2; 0s cordon w2 90; 19w deploy shop breaks", "a deploy on a cordoned node stops the site"
-    ),
-    known_fault("seed=1325 copy=2; 0s cordon w1 20; 15s move db", "a move to a cordoned node stops the site"),
-    known_fault("seed=6 copy=25; 0s move db", "the hold for a database's move ends after 10 s"),
-    known_fault("seed=10 copy=2; 0s move db; 2w deploy shop good", "a migration runs while the database is stopped"),
+    "seed=467 copy=2; 0s move shop; 1s deploy shop good",  # a deploy during a move holds no requests
+    "seed=1169 copy=2; 0s move shop; 2s deploy shop crash",  # a deploy during a move is not undone
+    "seed=2887 copy=2; 0s cordon w2 90; 19w deploy shop breaks",  # a deploy on a cordoned node stops the site
+    "seed=1325 copy=2; 0s cordon w1 20; 15s move db",  # a move to a cordoned node stops the site
+    "seed=6 copy=25; 0s move db",  # the hold for a database's move ends after 10 s
+    "seed=10 copy=2; 0s move db; 2w deploy shop good",  # a migration runs while the database is stopped
     known_fault(
         "seed=569 copy=2; 0s upgrade-database; 16w reapply-database", "an upgrade deletes the claim that is in use"
     ),
@@ -30,10 +28,10 @@ SCENARIOS = [
         "seed=41 copy=2; 0s upgrade-database; 8w reapply-database",
         "an edit of the database during its upgrade holds the sites for too long",
     ),
-    known_fault("seed=34 copy=2; 0s restore db; 4w cordon w1 20", "a restore stops a pod on a cordoned node"),
+    "seed=34 copy=2; 0s restore db; 4w cordon w1 20",  # a restore stops a pod on a cordoned node
     known_fault("seed=25 copy=2; 0s cordon w1 20; 1s edit db", "an edit stops a pod on a cordoned node"),
-    known_fault("seed=44 copy=2; 0s deploy shop 500; 0s edit shop", "a deploy during a restart holds no requests"),
-    known_fault("seed=36 copy=2; 0s deploy wiki breaks+500", "an undone release does not say that the site is down"),
+    "seed=44 copy=2; 0s deploy shop 500; 0s edit shop",  # a deploy during a restart holds no requests
+    "seed=36 copy=2; 0s deploy wiki breaks+500",  # an undone release does not say that the site is down
 ]
 
 
