@@ -49,7 +49,9 @@ class Images:
         self._branches: dict[str, Version] = {}
         for worker in cluster.world.workers.values():
             contexts = SimpleNamespace(of=lambda _, blobs=FakeBlobs(): blobs, remove_abandoned=lambda _: None)  # noqa: B008
-            worker.build_tools = BuildTools(None, SimpleNamespace(contexts=contexts, remove_workspace=lambda: None))
+            files = SimpleNamespace(contexts=contexts, list_workspaces=set, remove_workspace=lambda namespace: None)
+            files.workspace = lambda namespace: home / "no-workspace"
+            worker.build_tools = BuildTools(None, files)
             worker.runtime.images.add(PAUSE_IMAGE)
         cluster.world.read_commit = AsyncMock(side_effect=AssertionError("no source has manifests"))
         read_facts = FakeHost.facts
