@@ -180,10 +180,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 def operation_command(verb: str, name: str, namespace: str) -> str:
     """Return the command that follows or cancels an operation."""
-    if name.startswith("drain-"):
-        return f"orchestr8 drain --{verb} {name}"
-    group = "rollout" if name.startswith(f"{RELEASE.lower()}-") else "volume"
-    return f"orchestr8 {group} {verb} {name} -n {namespace}"
+    return f"orchestr8 rollout {verb} {name} -n {namespace}"
 
 
 def describe_release_conflict(name: str, namespace: str, deployment: str) -> str:

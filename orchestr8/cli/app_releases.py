@@ -50,20 +50,13 @@ def find_releasing_master(cluster: Cluster) -> None:
 
 def run_release(cluster: Cluster, request: ReleaseRequest) -> None:
     result = run_with_progress(cluster, f"{RELEASES_PATH}/{quote(cluster.namespace)}", msgspec.to_builtins(request), "")
-    _print_site(cluster, msgspec.convert(result, ReleaseResult))
+    print_site(cluster, result)
 
 
 def print_release(cluster: Cluster, name: str) -> None:
     """Follow a release that the leader has started, with the same output as ``run_release``."""
     result = run_with_progress(cluster, operation_path(cluster.namespace, name), None, "")
-    _print_site(cluster, msgspec.convert(result, ReleaseResult))
-
-
-def follow_release(cluster: Cluster, name: str) -> None:
-    result = run_with_progress(cluster, operation_path(cluster.namespace, name), None, "copied")
-    echo(f"operation {name} succeeded")
-    with contextlib.suppress(msgspec.ValidationError):  # an operation of another type
-        _print_site(cluster, msgspec.convert(result, ReleaseResult))
+    print_site(cluster, result)
 
 
 def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> list[str]:
@@ -115,7 +108,12 @@ def _unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> l
     )
 
 
-def _print_site(cluster: Cluster, result: ReleaseResult) -> None:
+def print_site(cluster: Cluster, document: object) -> None:
+    """Print where a release is served. The result of another type of operation has no site."""
+    try:
+        result = msgspec.convert(document, ReleaseResult)
+    except msgspec.ValidationError:
+        return
     if result.site is not None:
         warn_about_closed_ports(result.site)
         echo(site_summary(result.site, result.host, cluster.namespace, is_new=result.is_new_site))

@@ -41,7 +41,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "expose": ("expose", "Create a Service for a workload or pod"),
         "scale": ("scale", "Set the number of replicas"),
         "autoscale": ("scale", "Scale a workload automatically"),
-        "rollout": ("rollout", "Watch, roll back, restart or pause a rollout"),
+        "rollout": ("rollout", "Manage rollouts; follow or cancel operations"),
         "compose": ("compose", "Run or convert a Compose or Swarm stack file"),
         "source": ("source", "Sync objects from a Git repository"),
         "image": ("image", "Load, list and remove images without a registry"),

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import click
 
+from orchestr8.api.cluster.drain import NODE_LINE
 from orchestr8.api.operation import BUILD_LOG, POD_LOG, RESULT, WARNING
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo, terminal_width
@@ -34,7 +35,7 @@ class OutputPrinter:
         elif kind == WARNING:
             output.print_warnings([sanitized(text)])
         else:
-            echo(sanitized(text), err=kind != RESULT)
+            echo(sanitized(text), err=kind not in (RESULT, NODE_LINE))
 
 
 def print_log_line(text: str, margin: str = "") -> None:

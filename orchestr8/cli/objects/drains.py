@@ -13,17 +13,16 @@ from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.evictions import PodRemoval, pods_to_remove, print_forecast, select_node_pods
+from orchestr8.cli.objects.operations import DRAIN_RECONNECT_SECONDS, DRAINS_PATH, cancel_operation, resolve_drains
 from orchestr8.cli.objects.volume_copies import CopyWaiter
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
-from orchestr8.errors import Conflict, Forbidden, NotFound, Orchestr8Error
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
 
-DRAINS_PATH = "/orchestr8/v1/drains"
-_RECONNECT_SECONDS = 900.0  # the only master may be rebooting
 
 
 class _DrainPrinter(OutputPrinter):
@@ -110,39 +109,20 @@ def drain_for_removal(
 
 def follow_drains(cluster: Cluster, names: Sequence[str], sender: ChangeSender) -> None:
     """Follow the unfinished drains, or else repeat the output of the last one."""
-    found = _find_drains(cluster, names)
-    if not found:
-        raise Failure("no such drain was found", "drains are kept for two days", NOT_FOUND)
-    for each in [each for each in found if not each["isFinished"]] or found[-1:]:
-        _follow(cluster, operation_path(DRAIN_NAMESPACE, each["name"]), None, sender)
+    for name in resolve_drains(cluster, names, or_last=True):
+        _follow(cluster, operation_path(DRAIN_NAMESPACE, name), None, sender)
 
 
 def cancel_drains(cluster: Cluster, names: Sequence[str]) -> None:
-    unfinished = [each["name"] for each in _find_drains(cluster, names) if not each["isFinished"]]
-    if not unfinished:
-        raise Failure("no such drain is running", "to see how the last one ended: orchestr8 drain --follow", NOT_FOUND)
-    for name in unfinished:
-        try:
-            run_with_progress(cluster, f"{operation_path(DRAIN_NAMESPACE, name)}/cancel", {}, "")
-        except Conflict as error:
-            if not error.message.startswith(f"operation {name} was cancelled"):
-                raise
-            echo(sanitized(error.message))
-        else:
+    for name in reversed(resolve_drains(cluster, names, or_last=False)):  # otherwise the next one would start
+        if not cancel_operation(cluster, DRAIN_NAMESPACE, name):
             echo(f"operation {name} has already succeeded")
-
-
-def _find_drains(cluster: Cluster, names: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the drains with one of these names or nodes, oldest first. Without names, return all."""
-    wanted = {name.removeprefix("node/").removeprefix("nodes/") for name in names}
-    items = cluster.api.get(DRAINS_PATH)["items"]
-    return [each for each in items if not wanted or wanted & {each["name"], *each["parameters"]["nodes"]}]
 
 
 def _follow(cluster: Cluster, path: str, body: dict[str, Any] | None, sender: ChangeSender) -> None:
     printer = _DrainPrinter(cluster, sender)
     try:
-        run_with_progress(cluster, path, body, "", printer=printer, reconnect_seconds=_RECONNECT_SECONDS)
+        run_with_progress(cluster, path, body, "", printer=printer, reconnect_seconds=DRAIN_RECONNECT_SECONDS)
     except Failure:
         with suppress(Orchestr8Error):
             printer.print_objects()

@@ -6,13 +6,15 @@ from typing import Any
 
 import click
 
-from orchestr8.api.cluster.drain import DrainRules
+from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainRules
+from orchestr8.api.operation import operation_command
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure
-from orchestr8.cli.objects.drains import DRAINS_PATH, leader_runs_drains
+from orchestr8.cli.objects.drains import leader_runs_drains
 from orchestr8.cli.objects.evictions import select_node_pods
+from orchestr8.cli.objects.operations import DRAINS_PATH
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import Forbidden
 from orchestr8.util.terminal_text import sanitized
@@ -142,7 +144,8 @@ def _print_window(cluster: Cluster, described: dict[str, Any]) -> None:
         )
     for each in cluster.api.get(DRAINS_PATH)["items"]:
         if each["parameters"].get("reboot") and not each["isFinished"]:
-            lines.append("Hosts are being rebooted. To follow or stop that: orchestr8 drain --follow, or --cancel")
+            follow, cancel = (operation_command(verb, each["name"], DRAIN_NAMESPACE) for verb in ("follow", "cancel"))
+            lines += ["Hosts are being rebooted.", f"To follow that: {follow}", f"To cancel it: {cancel}"]
     echo(sanitized("\n".join(lines)))
     if described["window"]:
         warnings = [

@@ -68,14 +68,14 @@ Examples:
   # Do the same for several nodes, one at a time
   orchestr8 drain -l rack=3 --reboot
   # Follow it again after the terminal was lost
-  orchestr8 drain --follow
+  orchestr8 rollout follow node/w1
 """
 )
 @_nodes
 @_selector
 @click.option("--reboot", is_flag=True, help="Reboot and uncordon the node afterwards; implies --ignore-daemonsets.")
-@click.option("--follow", is_flag=True, help="Wait for a drain that is running, or show the result of the last one.")
-@click.option("--cancel", is_flag=True, help="Stop the running drains of these nodes, or all of them.")
+@click.option("--follow", is_flag=True, hidden=True, help="Former name of `rollout follow`.")
+@click.option("--cancel", is_flag=True, hidden=True, help="Former name of `rollout cancel`.")
 @click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
 @click.option("--ignore-daemonsets", is_flag=True, help="Leave DaemonSet pods on the node.")
 @click.option("--ignore-replication", is_flag=True, help="Do not wait until replicated volumes are Protected.")
@@ -116,7 +116,8 @@ def drain(
     """Evict all pods from nodes, respecting disruption budgets.
 
     If a node has a current copy of a replicated volume, the drain first waits until that volume is Protected. The
-    leader does the work, so the drain continues if this command is interrupted or its host reboots.
+    leader does the work, so the drain continues if this command is interrupted or its host reboots. To stop it, run
+    `orchestr8 rollout cancel node/NAME`.
     """
     if follow or cancel:
         if (follow and cancel) or selector or sender.is_dry:

@@ -10,11 +10,12 @@ import click
 
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
-from orchestr8.cli.app_releases import check_no_release, follow_release, resolve_releases
+from orchestr8.cli.app_releases import check_no_release
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
+from orchestr8.cli.objects import operations
 from orchestr8.cli.objects.rollouts import (
     KINDS,
     PodProblemFinder,
@@ -28,16 +29,12 @@ from orchestr8.cli.objects.selection import SelectionOptions, require_objects, w
 from orchestr8.cli.restore_points import print_restore_points
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.operations import cancel_operation
 from orchestr8.cli.volumes.rollback import roll_back_with_data
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _POLL_SECONDS = 0.2
-_release_argument = click.argument(
-    "what", metavar="deploy/NAME | OPERATION", shell_complete=complete_names("operations")
-)
 with_data_option = click.option(
     "--with-data",
     is_flag=True,
@@ -60,9 +57,10 @@ Examples:
 """
 )
 def rollout() -> None:
-    """Watch, roll back, restart or pause a rollout.
+    """Manage rollouts; follow or cancel operations.
 
-    These commands work on Deployments, StatefulSets and DaemonSets.
+    Deployments, StatefulSets and DaemonSets have rollouts. `follow` and `cancel` work on every type of operation, such
+    as a release, a drain or a restore.
     """
 
 
@@ -181,29 +179,8 @@ def resume(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions)
     _patch(cluster, what, selection, {"spec": {"paused": None}}, "resumed", ("Deployment",))
 
 
-@rollout.command()
-@_release_argument
-@with_cluster
-def follow(cluster: Cluster, what: str) -> None:
-    """Wait for a release, or show the result of the last one.
-
-    `orchestr8 get operations` lists the names. If the release fails, so does this command.
-    """
-    for name in resolve_releases(cluster, what, or_last=True):
-        follow_release(cluster, name)
-
-
-@rollout.command()
-@_release_argument
-@with_cluster
-def cancel(cluster: Cluster, what: str) -> None:
-    """Cancel a release that `deploy` has started.
-
-    With deploy/NAME, the releases that wait for it are cancelled too. The command waits until the previous version
-    serves again.
-    """
-    for name in reversed(resolve_releases(cluster, what)):  # otherwise the next one would start
-        cancel_operation(cluster, name)
+rollout.add_command(operations.follow)
+rollout.add_command(operations.cancel)
 
 
 def undo_rollouts(

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import click
 
+from orchestr8.cli.objects import operations
 from orchestr8.cli.renamed import keep_former_name
-from orchestr8.cli.volumes import backups, classes, listing, operations, replication, transfer, trash
+from orchestr8.cli.volumes import backups, classes, listing, replication, transfer, trash
 
 
 @click.group(
@@ -29,8 +30,6 @@ for command in (
     backups.list_backups,
     transfer.restore,
     transfer.move,
-    operations.follow,
-    operations.cancel,
     replication.protect,
     replication.unprotect,
     replication.recover,
@@ -39,3 +38,5 @@ for command in (
 ):
     volume.add_command(command)
 keep_former_name(volume, "backups", backups.list_backups)
+keep_former_name(volume, "follow", operations.follow, moved_to="rollout")
+keep_former_name(volume, "cancel", operations.cancel, moved_to="rollout")

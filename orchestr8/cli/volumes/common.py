@@ -25,6 +25,7 @@ from orchestr8.util.terminal_text import sanitized
 VOLUMES_PATH = "/orchestr8/v1/volumes"
 OPERATIONS_PATH = "/orchestr8/v1/operations"
 IDLE_TIMEOUT_SECONDS = 120.0
+RECONNECT_LIMIT_SECONDS = 60.0
 CLAIM_ARGUMENT = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
 _SILENT_SECONDS = 30.0  # the master sends a line every second
 _RECONNECT_SECONDS = 2.0
@@ -47,7 +48,7 @@ def run_with_progress(
     *,
     silent_seconds: float = _SILENT_SECONDS,
     printer: OutputPrinter | None = None,
-    reconnect_seconds: float = 60.0,
+    reconnect_seconds: float = RECONNECT_LIMIT_SECONDS,
 ) -> Any:
     """Start long work (master/operations/progress.py), show its progress on a terminal, and return its result.
 

@@ -58,7 +58,7 @@ def restore(
     nothing changes. The command waits until they are ready. The replaced data stays in the trash: see
     `orchestr8 volume list --deleted`.
 
-    A restore with --from continues after Ctrl-C or a lost connection: see `orchestr8 volume follow`.
+    A restore with --from continues after Ctrl-C or a lost connection: see `orchestr8 rollout follow`.
     """
     if (file is None) == (not source):
         raise click.UsageError("give either FILE or --from, for example `--from latest`")

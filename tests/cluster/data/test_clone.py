@@ -80,7 +80,7 @@ def test_cancelled_clone_leaves_nothing(cluster, space):
     client = cluster.lab.popen_outside(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     until("the copy has its workload", deployments, holds=bool, seconds=120)
     (operation,) = cluster.api.items(f"/apis/ops.orchestr8.io/v1/namespaces/{space.name}/operations")
-    here.run("volume", "cancel", operation["metadata"]["name"])
+    here.run("rollout", "cancel", operation["metadata"]["name"])
     assert "incomplete copy clone-cancelled was deleted" in client.communicate(timeout=300)[0]
     assert client.returncode and "clone-cancelled" not in _namespaces(cluster)
 

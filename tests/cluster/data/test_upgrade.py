@@ -126,7 +126,7 @@ def test_failures_and_a_new_leader_lose_no_acknowledged_row(cluster: Cluster, sp
 
     shop.sql(f"drop table differs; {_SLOW_ROW.format(600)}")
     with shop.copying() as (process, operation):
-        shop.run("volume", "cancel", operation)
+        shop.run("rollout", "cancel", operation)
         assert "was cancelled" in process.communicate(timeout=120)[0]
     shop.check_serves(OLD_POSTGRES)
 

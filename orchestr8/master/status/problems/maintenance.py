@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from orchestr8.api.cluster.maintenance_settings import next_opening
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.operation import FAILED, Operation
+from orchestr8.api.operation import FAILED, Operation, operation_command
 from orchestr8.api.well_known import AUTOMATIC_UPDATES, REBOOT_REQUIRED
 from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.drain.window import maintenance_settings
@@ -20,12 +20,12 @@ def maintenance_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
     reboots = [each for each in stored_drains(view) if each.options.reboot]
     if reboots and (last := reboots[-1]).operation.status.phase == FAILED:
         yield _failed_reboot(last.operation, is_unattended=last.options.window is not None)
-    rebooting = {name for each in reboots if not each.operation.is_finished for name in each.options.nodes}
+    rebooting = {name: each.operation for each in reboots if not each.operation.is_finished for name in each.options.nodes}
     settings = maintenance_settings(view)
     window = f"{settings.window} {settings.time_zone or 'UTC'}" if next_opening(settings, now) else ""
     for node in view.list(Node):
         if node.is_ready:
-            yield from _required_reboot(node, window, is_started=node.metadata.name in rebooting)
+            yield from _required_reboot(node, window, rebooting.get(node.metadata.name))
             yield from _updater_problems(node) if window else ()
 
 
@@ -36,20 +36,20 @@ def _failed_reboot(operation: Operation, *, is_unattended: bool) -> Problem:
         cause=f"{what} has stopped at a failure: {' '.join(operation.status.message.split())}",
         hurts=CLUSTER,
         remedy=f"orchestr8 delete operation {operation.name} -n {operation.namespace}  # once the cause is fixed; an "
-        "open window then tries again. For details: orchestr8 drain --follow",
+        f"open window then tries again. For details: {operation_command('follow', operation.name, operation.namespace)}",
         severity=FAILURE if is_unattended else WARNING,  # no user sees the error, so every channel must alert
         since=operation.status.updated_at,
         lasting=True,
     )
 
 
-def _required_reboot(node: Node, window: str, *, is_started: bool) -> Iterator[Problem]:
+def _required_reboot(node: Node, window: str, drain: Operation | None) -> Iterator[Problem]:
     name, condition = node.metadata.name, find_condition(node, REBOOT_REQUIRED)
     if condition is None or condition.status != "True":
         return
     remedy = f"orchestr8 drain {name} --reboot"
-    if is_started:
-        remedy = "orchestr8 drain --follow  # its reboot is planned or in progress"
+    if drain is not None:
+        remedy = f"{operation_command('follow', drain.name, drain.namespace)}  # its reboot is planned or in progress"
     elif not window:
         remedy += "  # to automate this: orchestr8 cluster maintenance set 'Sun 03:00-05:00'"
     elif node.spec.unschedulable:

@@ -51,14 +51,14 @@ def test_work_within_a_request_is_not_followed(restore):
 def test_client_that_gives_up_says_how_to_follow(restore):
     with pytest.raises(Failure, match="continues in the cluster") as raised:
         restore([LINE, LOST], [LOST])
-    assert raised.value.exit_code == 8 and "orchestr8 volume follow restore-data-x -n shop" in raised.value.hint
+    assert raised.value.exit_code == 8 and "orchestr8 rollout follow restore-data-x -n shop" in raised.value.hint
 
 
 def test_interrupt_says_how_to_follow_and_cancel(restore, capsys):
     with pytest.raises(KeyboardInterrupt):
         restore([LINE, KeyboardInterrupt()])
     printed = capsys.readouterr().err
-    assert all(f"orchestr8 volume {verb} restore-data-x -n shop" in printed for verb in ("follow", "cancel"))
+    assert all(f"orchestr8 rollout {verb} restore-data-x -n shop" in printed for verb in ("follow", "cancel"))
 
 
 def test_log_has_no_empty_step_and_none_after_its_own_output(restore, capsys, monkeypatch):

@@ -105,7 +105,7 @@ async def test_changing_ones_mind_during_a_reboot(tmp_path, commands, cordoned, 
         nursery.start_soon(hosts.api.call, "POST", DRAINS, {"nodes": ["w1"], "reboot": True})
         await hosts.until_step("disruption budget")
         busy = await hosts.cli("drain w2 --reboot")
-        assert busy.exit_code == 4 and "orchestr8 drain --follow drain-w1-" in busy.stderr
+        assert busy.exit_code == 4 and "orchestr8 rollout follow drain-w1-" in busy.stderr
         for line in commands:
             assert (await hosts.cli(line)).exit_code == 0
         assert words in (await hosts.cli("drain --follow w1")).stderr

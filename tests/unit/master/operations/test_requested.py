@@ -145,7 +145,7 @@ async def test_cancellation_after_the_commit_lets_the_operation_finish(world, au
 async def test_same_request_attaches_and_another_one_conflicts(world, autojump_clock, nursery):
     await start_slow_restore(world)
     moved = await world.post(f"{CLAIM}/move", {"node": "w2", "stopPods": True})
-    assert moved["error"]["code"] == 409 and "orchestr8 volume follow mine" in moved["error"]["message"]
+    assert moved["error"]["code"] == 409 and "orchestr8 rollout follow mine" in moved["error"]["message"]
     before = world.store.proposals
     lines = [json.loads(each) for each in (await world.call("POST", f"{CLAIM}/restore", LATEST)).body.splitlines()]
     assert (lines[0]["operation"], lines[0]["isNew"], lines[-1]["result"]["source"]) == ("mine", False, "b1")
