@@ -24,7 +24,6 @@ from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
 
 
-
 class _DrainPrinter(OutputPrinter):
     """Prints the lines about nodes in the format that -o has selected."""
 
@@ -92,19 +91,23 @@ def drain_for_removal(
     copies = None if force or by_node else CopyWaiter(cluster, "--force")  # a node may not list volumes
     removal = PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules, copies=copies)
     print_forecast(removal, [node], pods)
-    if by_node or not leader_runs_drains(cluster):  # a node may not start operations
-        cluster.api.request("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}}, content_type=MERGE)
-        removal.run(node, pods)
-        return
     options = DrainParameters(
         nodes=(node,),
         force=force,
         ignore_daemon_sets=True,
-        ignore_replication=force,
+        ignore_replication=copies is None,
         delete_empty_dir_data=force,
         timeout_seconds=timeout_seconds,
     )
-    run_with_progress(cluster, DRAINS_PATH, msgspec.to_builtins(options), "", printer=_PodsPrinter())
+    if leader_runs_drains(cluster):
+        try:
+            run_with_progress(cluster, DRAINS_PATH, msgspec.to_builtins(options), "", printer=_PodsPrinter())
+            return
+        except Forbidden:
+            if not by_node:  # masters of earlier releases do not let a node start a drain
+                raise
+    cluster.api.request("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}}, content_type=MERGE)
+    removal.run(node, pods)
 
 
 def follow_drains(cluster: Cluster, names: Sequence[str], sender: ChangeSender) -> None:

@@ -1,6 +1,6 @@
 """Forecast a drain, and evict pods from the command line where the leader cannot do that (master/drain/).
 
-This serves dry runs, a node that leaves by itself, and clusters whose leader runs an earlier release.
+This serves only dry runs, and clusters whose masters run an earlier release.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@
     POST drains   DrainParameters    start the operation and follow it (master/operations/route.py)
     POST drains?dryRun=All           only check the request, and return its warnings and the pods that need an option
 
-The operation's requests are authorized as the caller. Only administrators may reboot hosts.
+The operation's requests are authorized as the caller. Only administrators may reboot hosts. A node may drain itself,
+which `leave` does.
 """
 
 from __future__ import annotations
@@ -15,9 +16,10 @@ from typing import Any
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainParameters
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.operation import Operation
+from orchestr8.api.operation import Operation, operation_command
 from orchestr8.errors import BadRequest, Conflict, NotFound, OlderMasters
-from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
+from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -43,8 +45,11 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         found = (each.operation for each in stored_drains(deps.store.view()))
         items = [_describe(each) for each in found if may_list or each.status.requester.user == call.identity.user]
         return json_response({"supported": is_supported, "items": items})
-    call.require(Attributes("list", "", "pods"))
+    own_node = requesting_node(call.identity)
+    call.require(Attributes("list", "", "pods", node_selected=own_node))
     options = call.request.json(DrainParameters)
+    if options.nodes != (own_node,):
+        call.require(Attributes("list", "", "pods"))
     if options.window is not None or len(set(options.nodes)) < len(options.nodes):
         raise BadRequest("a drain cannot name a node twice, and only the leader sets its window")
     view = deps.store.view()
@@ -57,6 +62,13 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         raise OlderMasters("nothing was changed, because the leader runs an earlier release: orchestr8 upgrade")
 
     def check() -> None:
+        # Otherwise one node could use up the limit on unfinished drains.
+        for each in unfinished_requests(deps.store.view(), DRAIN_NAMESPACE) if own_node else ():
+            if each.status.requester.user == call.identity.user:
+                raise Conflict(
+                    f"node {own_node} is already draining itself with other options: repeat the earlier command, or "
+                    f"run on a master: {operation_command('cancel', each.name, each.namespace)}"
+                )
         for node in nodes if options.reboot else ():
             if obstacle := hosts.reboot_obstacle(view, node, masters):
                 raise Conflict(obstacle)

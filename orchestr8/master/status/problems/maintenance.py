@@ -20,7 +20,9 @@ def maintenance_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
     reboots = [each for each in stored_drains(view) if each.options.reboot]
     if reboots and (last := reboots[-1]).operation.status.phase == FAILED:
         yield _failed_reboot(last.operation, is_unattended=last.options.window is not None)
-    rebooting = {name: each.operation for each in reboots if not each.operation.is_finished for name in each.options.nodes}
+    rebooting = {
+        name: each.operation for each in reboots if not each.operation.is_finished for name in each.options.nodes
+    }
     settings = maintenance_settings(view)
     window = f"{settings.window} {settings.time_zone or 'UTC'}" if next_opening(settings, now) else ""
     for node in view.list(Node):
@@ -31,12 +33,13 @@ def maintenance_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 def _failed_reboot(operation: Operation, *, is_unattended: bool) -> Problem:
     what = "the maintenance window" if is_unattended else "a drain with --reboot"
+    follow = operation_command("follow", operation.name, operation.namespace)
     return Problem(
         reason="RebootFailed",
         cause=f"{what} has stopped at a failure: {' '.join(operation.status.message.split())}",
         hurts=CLUSTER,
         remedy=f"orchestr8 delete operation {operation.name} -n {operation.namespace}  # once the cause is fixed; an "
-        f"open window then tries again. For details: {operation_command('follow', operation.name, operation.namespace)}",
+        f"open window then tries again. For details: {follow}",
         severity=FAILURE if is_unattended else WARNING,  # no user sees the error, so every channel must alert
         since=operation.status.updated_at,
         lasting=True,

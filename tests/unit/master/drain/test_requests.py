@@ -18,10 +18,10 @@ JO = ClientCertificate("jo", ())
 AS_KUBECTL = {"nodes": ["get", "patch"], "pods": ["list"], "pods/eviction": ["create"]}
 
 
-async def grant(hosts, permissions):
+async def grant(hosts, permissions, user="jo"):
     rules = [{"apiGroups": [""], "resources": [name], "verbs": verbs} for name, verbs in permissions.items()]
     await hosts.api.request("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "jo"}, "rules": rules})
-    binding = {"roleRef": {"kind": "ClusterRole", "name": "jo"}, "subjects": [{"kind": "User", "name": "jo"}]}
+    binding = {"roleRef": {"kind": "ClusterRole", "name": "jo"}, "subjects": [{"kind": "User", "name": user}]}
     await hosts.api.request("POST", f"{RBAC}/clusterrolebindings", {"metadata": {"name": "jo"}, **binding})
 
 
@@ -130,3 +130,22 @@ async def test_a_master_without_a_worker_is_named_and_not_rebooted(tmp_path):
         for options in ("--dry-run", ""):
             result = await hosts.cli(f"drain -l rack=1 --reboot {options}")
             assert result.exit_code == 0 and "not rebooted by a drain or the maintenance window: m1" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "code"),
+    [
+        ({"nodes": ["w1"]}, None),
+        ({"nodes": ["w2"]}, 403),
+        ({"nodes": ["w1", "w2"]}, 403),
+        ({"nodes": ["w1"], "reboot": True}, 403),
+    ],
+)
+async def test_a_node_may_drain_only_itself(tmp_path, options, code):
+    async with cluster(tmp_path) as hosts:
+        await hosts.cli("cordon w2")  # a drain then needs no permission to patch it
+        who = ClientCertificate("system:node:w1", ("system:nodes",))
+        await grant(hosts, {"nodes": ["get"]}, "system:node:w1")
+        last = json.loads((await hosts.api.call("POST", DRAINS, options, who=who)).body.splitlines()[-1])
+        assert last.get("error", last).get("code") == code
+        assert len((await hosts.api.request("GET", DRAINS))["items"]) == (0 if code else 1)
