@@ -3,6 +3,7 @@
 import { action, command, dialog, fill, h, notice, quote } from "../lib/ui.js";
 import { ADMINISTRATOR, runOperation } from "./volume_actions.js";
 
+const DETACHED = "It continues if you close this dialog. Follow or cancel it under Operations on the Storage page.";
 const OPERATIONS = {
   protect: {
     label: "Protect",
@@ -45,7 +46,8 @@ async function askAndRun(volume, verb) {
   if (plan instanceof Error) return dialog({ title, body: notice("warn", `Nothing was changed: ${plan.message}`) });
   const closed = new AbortController();
   const progress = h("div");
-  const report = (text) => fill(progress, notice("busy", `In progress: ${text}. Keep this dialog open.`));
+  const advice = plan.converts ? DETACHED : "Keep this dialog open.";
+  const report = (text) => fill(progress, notice("busy", `In progress: ${text}. ${advice}`));
   async function run() {
     report("starting");
     try {

@@ -63,10 +63,12 @@ def start_operation(
     *,
     check: Callable[[], object] = lambda: None,
     is_same: Callable[[OperationSpec], bool] | None = None,
+    then: Callable[[Any], StreamResponse] | None = None,
 ) -> AnyResponse:
     """Create an operation for an authorized caller, unless the same one is unfinished, and follow it.
 
-    ``check`` can reject a new operation before anything is stored.
+    ``check`` can reject a new operation before anything is stored. ``then`` receives the result of a successful
+    operation, and returns the rest of the response.
     """
 
     async def start() -> tuple[Operation, bool]:
@@ -77,7 +79,7 @@ def start_operation(
         check()
         return await _create(deps, call.identity, namespace, spec), True
 
-    return call.stream(StreamResponse(partial(_respond, deps, start)), None)
+    return call.stream(StreamResponse(partial(_respond, deps, start, then=then)), None)
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -143,7 +145,12 @@ def cancel_step(operation: Operation, view: View) -> TransactionStep | None:
     return TransactionStep((unchanged(current.obj),), (put(with_content(current.obj, spec=spec)),))
 
 
-async def _respond(deps: FeatureDeps, prepare: Callable[[], Awaitable[tuple[Operation, bool]]], send: Send) -> None:
+async def _respond(
+    deps: FeatureDeps,
+    prepare: Callable[[], Awaitable[tuple[Operation, bool]]],
+    send: Send,
+    then: Callable[[Any], StreamResponse] | None = None,
+) -> None:
     """``prepare`` returns the operation, and whether this request has created it."""
     try:
         last = await _follow(deps, *await prepare(), send)
@@ -151,7 +158,10 @@ async def _respond(deps: FeatureDeps, prepare: Callable[[], Awaitable[tuple[Oper
         return
     except Orchestr8Error as error:
         last = {"error": status_of(error)}
-    await send(msgspec.json.encode(last) + b"\n")
+    if then is not None and "result" in last:
+        await then(last["result"]).run(send)
+    else:
+        await send(msgspec.json.encode(last) + b"\n")
 
 
 async def _follow(deps: FeatureDeps, operation: Operation, is_new: bool, send: Send) -> dict[str, Any]:

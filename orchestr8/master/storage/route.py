@@ -53,12 +53,7 @@ from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.route import answer_backups
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.provisioning.nas import check_export
-from orchestr8.master.storage.replication.operations import (
-    ClaimReplication,
-    ProtectParams,
-    RecoverParams,
-    UnprotectParams,
-)
+from orchestr8.master.storage.replication.operations import ClaimReplication, RecoverParams, UnprotectParams
 from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
@@ -107,7 +102,7 @@ class _VolumeHandler:
                 replication = ClaimReplication(deps, namespace, claim)
                 match request.method, verb:
                     case "POST", "protect":
-                        return progress_response(functools.partial(replication.protect, request.json(ProtectParams)))
+                        return replication.protect(call)
                     case "POST", "unprotect":
                         return progress_response(
                             functools.partial(replication.unprotect, request.json(UnprotectParams))

@@ -2,22 +2,29 @@
 
 This module does the I/O, and protection.py and recovery.py make the decisions. Each operation locks the volume, stops
 its pods, and changes the record in the transaction that releases the lock. The replication controller and the nodes do
-the rest, so they continue if the client disconnects while the operation waits for them.
+the rest, so they continue if the client disconnects while the operation waits for them. The conversion of a
+directory takes long, so the leader runs it as a stored Move.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.operation import MOVE
 from orchestr8.api.storage.replication import Replication, ReplicationStatus, read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, DeadlineExceeded
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.operations.progress import Progress
+from orchestr8.master.apiserver.messages import AnyResponse, StreamResponse
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.operations.progress import Progress, progress_response
+from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
@@ -26,11 +33,12 @@ from orchestr8.master.storage.access.streams import has_volume_data
 from orchestr8.master.storage.health.backups import ClaimedVolume
 from orchestr8.master.storage.health.failover_forecast import failover_warnings
 from orchestr8.master.storage.health.replication import failed_newest_copy
+from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.replication import protection, recovery
 from orchestr8.master.storage.replication.protection import ProtectPlan, UnprotectPlan
 from orchestr8.master.storage.replication.recovery import RecoveryPlan
-from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.problems import as_message
+from orchestr8.rpc.methods.volumes import WriteResult
 from orchestr8.store.view import View
 
 STALL_SECONDS = 180.0
@@ -70,21 +78,31 @@ class ClaimReplication:
         self._namespace = namespace
         self._claim = claim
         self._locks = VolumeLocks(deps.store, deps.clock, deps.names)
-        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
 
-    async def protect(self, params: ProtectParams, progress: Progress) -> ProtectPlan:
+    def protect(self, call: Call) -> AnyResponse:
         """Start replicating the volume unless it is replicated already, and wait until it is Protected."""
-        view = self._store.view()
+        params, view = call.request.json(ProtectParams), self._store.view()
         volume = protection.find_replicable(view, self._namespace, self._claim)
-        lock_steps.check_not_busy(volume)  # the holder may be about to end the replication
+        move = operation_spec(MOVE, self._claim, protection.CONVERSION)
+        if all(each.spec != move for each in unfinished_requests(view, self._namespace)):
+            lock_steps.check_not_busy(volume)  # the holder may be about to end the replication
         bound = listing.find(view, self._namespace, self._claim)
         plan = protection.plan_protect(view, bound)
         if params.dry_run:
-            return await self._with_warnings(plan)
-        if plan.converts:
-            moved = await self._manager.move(bound, protection.conversion(view, bound), progress, stop_pods=True)
-            plan = msgspec.structs.replace(plan, left_out=moved.left_out)
-        elif not plan.state:
+            return progress_response(lambda _: self._with_warnings(plan))
+
+        def finish(moved: object = None) -> StreamResponse:
+            left_out = msgspec.convert(moved, WriteResult).left_out if plan.converts else plan.left_out
+            done = msgspec.structs.replace(plan, left_out=left_out)
+            return progress_response(partial(self._replicate, bound, done, params))
+
+        return start_operation(self._deps, call, self._namespace, move, then=finish) if plan.converts else finish()
+
+    async def _replicate(
+        self, bound: BoundClaim, plan: ProtectPlan, params: ProtectParams, progress: Progress
+    ) -> ProtectPlan:
+        volume = bound.volume
+        if not plan.state and not plan.converts:  # a conversion has started the replication
             await self._commit(
                 volume, "protect", lambda view, mark: protection.protect_step(view, bound, mark), progress
             )

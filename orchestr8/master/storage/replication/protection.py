@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.operation import MoveParameters
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import layout_of
@@ -34,6 +35,8 @@ from orchestr8.master.storage.replication.candidates import choose_secondary
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.placement import Destination
 from orchestr8.store.view import View
+
+CONVERSION = MoveParameters(storage_class=REPLICATED_CLASS, stop_pods=True)
 
 
 class ProtectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -87,7 +90,7 @@ def plan_protect(view: View, bound: BoundClaim) -> ProtectPlan:
         return ProtectPlan(node=node, secondary=record.secondary, state=status.state)
     _check_can_replicate(bound.node)
     converts = not layout_of(volume).fs_type
-    future = placement.placed(view, volume, conversion(view, bound)) if converts else volume
+    future = placement.placed(view, volume, _conversion(view, bound)) if converts else volume
     candidate = choose_secondary(view, future, node)
     if not candidate.node:
         raise BadRequest(
@@ -110,7 +113,7 @@ def as_protected(view: View, volume: PersistentVolume, plan: ProtectPlan) -> Per
     return with_status(with_replication(volume, record), ReplicationStatus(state="Protected"))
 
 
-def conversion(view: View, bound: BoundClaim) -> Destination:
+def _conversion(view: View, bound: BoundClaim) -> Destination:
     """Return the destination of the move that turns a directory into a replicated volume on the same node."""
     if not is_replicated_class(view.get(StorageClass, "", REPLICATED_CLASS)):
         raise BadRequest(
