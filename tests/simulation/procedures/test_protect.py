@@ -25,8 +25,11 @@ def start_cluster(tmp_path, inline_threads, monkeypatch):
     async def with_drbd(volumes):
         return *await features(volumes), REPLICATION_FEATURE
 
+    async def hang(*_, **__):
+        await trio.sleep_forever()
+
     monkeypatch.setattr(_Volumes, "features", with_drbd)
-    monkeypatch.setattr(_NoReplicas, "__getattr__", lambda *_: lambda *_, **__: trio.sleep_forever())
+    monkeypatch.setattr(_NoReplicas, "__getattr__", lambda *_: hang)
 
     @asynccontextmanager
     async def start():
