@@ -47,8 +47,9 @@ def follow(cluster: Cluster, what: str) -> None:
 def cancel(cluster: Cluster, what: str) -> None:
     """Cancel an operation, and wait until it is undone.
 
-    `orchestr8 get operations -A` lists the names. deploy/NAME selects a Deployment's releases, and node/NAME a node's
-    drains. An operation that is already switching to new data finishes instead, and the command then fails.
+    `orchestr8 get operations -A` lists the names. deploy/NAME selects a Deployment's release, preferably your own, and
+    node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command then
+    fails.
     """
     namespace, names = _resolve(cluster, what, or_last=False)
     for name in reversed(names):  # otherwise the next one would start
