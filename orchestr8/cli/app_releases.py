@@ -9,14 +9,7 @@ from urllib.parse import quote
 import msgspec
 
 from orchestr8 import __version__
-from orchestr8.api.operation import (
-    API_VERSION,
-    FINAL_PHASES,
-    PLURAL,
-    RELEASE,
-    describe_release_conflict,
-    operation_command,
-)
+from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
 from orchestr8.cli.display.wrapping import echo
@@ -69,23 +62,20 @@ def print_release(cluster: Cluster, name: str) -> None:
 def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> list[str]:
     """Return the operation that ``what`` names, or the unfinished releases of deploy/NAME, the active one first.
 
-    With ``or_last``, which is for following, return the newest release of deploy/NAME if all have finished. Without it,
-    return only the release to cancel.
+    With ``or_last``, return the newest release of deploy/NAME if all have finished.
     """
-
-    def choose(releases: list[Document]) -> list[str]:
-        return [each["metadata"]["name"] for each in (releases if or_last else _choose_to_cancel(cluster, releases))]
-
     kind, _, name = what.rpartition("/")
     if not kind:
         with contextlib.suppress(Forbidden):  # requesters may follow and cancel an operation without listing any
-            return choose(_unfinished_releases(cluster, cluster.namespace, name)) or [name]
+            return [each["metadata"]["name"] for each in _unfinished_releases(cluster, cluster.namespace, name)] or [
+                name
+            ]
     if not kind or (resource := cluster.find(kind)).plural == PLURAL:
         return [name]
     if resource.kind != "Deployment":
         raise BadRequest(f"only a Deployment has releases. To roll {what} back: orchestr8 rollout undo {what}")
     if releases := _unfinished_releases(cluster, cluster.namespace, name):
-        return choose(releases)
+        return [each["metadata"]["name"] for each in releases]
     if or_last and (releases := _releases(cluster, cluster.namespace, name)):
         return [max(releases, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
     cluster.get(ResourceRef(resource, name))
@@ -99,26 +89,6 @@ def check_no_release(cluster: Cluster, item: ResourceRef) -> None:
         for each in _unfinished_releases(cluster, item.namespace, item.name):
             if each.get("status", {}).get("committed") or not each["spec"].get("cancel"):
                 raise Conflict(describe_release_conflict(each["metadata"]["name"], item.namespace, item.name))
-
-
-def _choose_to_cancel(cluster: Cluster, releases: list[Document]) -> list[Document]:
-    """Return at most one release, preferably the caller's own. Raises Conflict if that leaves a choice."""
-
-    def requester(release: Document) -> str:
-        return str(release.get("status", {}).get("requester", {}).get("user", ""))
-
-    if len(releases) <= 1:
-        return releases
-    body = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-    review = cluster.api.request("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", body).json()
-    chosen = [each for each in releases if requester(each) == review["status"]["userInfo"]["username"]] or releases
-    if len(chosen) == 1:
-        return chosen
-    commands = (
-        f"\n  {operation_command('cancel', each['metadata']['name'], cluster.namespace)}  # by {requester(each)}"
-        for each in chosen
-    )
-    raise Conflict(f"several releases are unfinished. Choose one; they run in this order:{''.join(commands)}")
 
 
 def _releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:

@@ -47,14 +47,20 @@ def follow(cluster: Cluster, what: str) -> None:
 def cancel(cluster: Cluster, what: str) -> None:
     """Cancel an operation, and wait until it is undone.
 
-    `orchestr8 get operations -A` lists the names. deploy/NAME selects a Deployment's release, preferably your own, and
-    node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command then
-    fails.
+    `orchestr8 get operations -A` lists the names. deploy/NAME selects a Deployment's running and waiting releases,
+    and node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command
+    then fails.
     """
     namespace, names = _resolve(cluster, what, or_last=False)
+    denial: Forbidden | None = None
     for name in reversed(names):  # otherwise the next one would start
-        if not cancel_operation(cluster, namespace, name):
-            raise Conflict(f"operation {name} has succeeded, because it was too late to cancel it")
+        try:
+            if not cancel_operation(cluster, namespace, name):
+                raise Conflict(f"operation {name} has succeeded, because it was too late to cancel it")
+        except Forbidden as error:  # a teammate's release must not keep users from cancelling their own
+            denial = error
+    if denial is not None:
+        raise denial
 
 
 def cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:

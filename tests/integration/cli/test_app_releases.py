@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.app_releases import find_releasing_master, resolve_releases
+from orchestr8.cli.app_releases import find_releasing_master
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import Failure
-from orchestr8.errors import Conflict, Forbidden, NotFound
+from orchestr8.errors import Forbidden, NotFound
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
@@ -77,30 +77,6 @@ def test_role_can_name_a_resource_that_exists_only_in_permissions(admin: Cli) ->
         rules = admin.ok(f"create role aud --verb=list --resource={name} --dry-run -o jsonpath={{.rules}}")
         assert '"orchestr8.io"' in rules and '"auditentries"' in rules
     assert "unknown kind" in admin("create role aud --verb=list --resource=auditentries.apps").output
-
-
-@pytest.mark.parametrize("what", ["deploy/web", "web"])
-def test_cancel_prefers_the_callers_release_and_never_guesses(what: str) -> None:
-    def resolve(*users: str, or_last: bool = False) -> list[str]:
-        items = [
-            {
-                "metadata": {"name": f"release-{number}", "creationTimestamp": str(number)},
-                "spec": {"type": "Release", "target": "deployment/web"},
-                "status": {"requester": {"user": user}},
-            }
-            for number, user in enumerate(users)
-        ]
-        review = SimpleNamespace(json=lambda: {"status": {"userInfo": {"username": "jo"}}})
-        api = SimpleNamespace(get=lambda path: {"items": items}, request=lambda *arguments: review)
-        kind = SimpleNamespace(kind="Deployment", plural="deployments")
-        return resolve_releases(SimpleNamespace(api=api, namespace="a", find=lambda name: kind), what, or_last=or_last)
-
-    assert resolve("jo", "kim") == resolve("kim") == ["release-0"]
-    assert resolve("kim", "jo") == ["release-1"]
-    assert resolve("jo", "kim", or_last=True) == ["release-0", "release-1"]
-    for users in (("jo", "kim", "jo"), ("kim", "lee")):
-        with pytest.raises(Conflict, match=rf"rollout cancel release-0 -n a  # by {users[0]}\n.*by {users[-1]}$"):
-            resolve(*users)
 
 
 def test_operation_does_not_reveal_the_request(admin: Cli) -> None:

@@ -1,4 +1,4 @@
-"""The releases of a user who is revoked, or of a service account that is deleted."""
+"""The releases of a user who is revoked or may not cancel them, or of a service account that is deleted."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from tests.simulation.procedures.shop import VOLUME, deploy, running_commands, s
 HANGS = "--release-command 'sleep 999'"
 
 
-async def start_two_releases(cluster, user):
+async def start_two_releases(cluster, user, second_user=""):
     """Return a release that has stopped the application for its command, and one that waits for it, with clients."""
     await cluster.run(deploy(cluster, "v1", VOLUME))
     first = cluster.start(deploy(cluster, "v2", f"{HANGS} {user}"))
     await cluster.wait_for("the command runs", lambda: running_commands(cluster))
-    second = cluster.start(deploy(cluster, "v3", f"--release-command '' {user}"))
+    second = cluster.start(deploy(cluster, "v3", f"--release-command '' {second_user or user}"))
     await cluster.wait_for("the next release waits", lambda: len(unfinished_requests(cluster.view)) == 2)
     queued, committed = sorted(unfinished_requests(cluster.view), key=lambda each: each.status.committed)
     return committed.name, first, queued.name, second
@@ -56,3 +56,13 @@ async def test_deleting_a_service_account_cancels_the_queued_release(tmp_path, a
         await cluster.run(f"rollout cancel {committed}")
         await first.result()
         assert served(cluster) == ["v1"]
+
+
+async def test_teammates_queued_release_does_not_keep_a_user_from_cancelling(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run("create rolebinding team --clusterrole=edit --user=jo --user=kim")
+        _, first, queued, second = await start_two_releases(cluster, "--as=jo", "--as=kim")
+        refusal = await cluster.fail("rollout cancel deploy/shop --as=jo", exit_code=5)
+        assert queued in refusal and "kim" in refusal
+        assert "was cancelled" in (await first.result()).output
+        assert (await second.result()).exit_code == 0 and served(cluster) == ["v3"]
