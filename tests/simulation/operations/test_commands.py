@@ -70,7 +70,7 @@ async def test_success_means_that_the_restarted_pods_accept_requests(world, oper
 
 
 async def test_restore_pauses_if_the_master_cannot_ask_the_nodes(world, operator, autojump_clock, monkeypatch):
-    monkeypatch.setattr(route, "_DELEGATED", [each for each in route._DELEGATED if "await-rules" not in each])
+    monkeypatch.delitem(route._DELEGATED, ("GET", "await-rules"))
     world.nursery.start_soon(world.delay_pods, 30)
     assert "error" not in await operator.run(RESTORE)
     assert trio.current_time() >= world.starts_at + limits.RULES_SILENCE_SECONDS
