@@ -150,7 +150,8 @@ async def _wait_for_workloads(run: OperationRun) -> str:
     """Wait for as long as requests are held. Describe a workload that fails, but only warn about a slow one."""
     deps, namespace, deadline = run.deps, run.operation.namespace, trio.current_time() + HOLD_SECONDS_MAX
     await deps.store.read_barrier()
-    for workload in (run.operation.status.served or ServedBefore()).workloads:
+    workloads = (run.operation.status.served or ServedBefore()).workloads
+    for workload in workloads:
         subject = subject_of(workload)
         name, cls = f"{subject.kind}/{subject.name}", WORKLOAD_TYPES.get(f"{subject.kind}s")
         while cls and (stored := deps.store.view().get(cls, namespace, subject.name)):
@@ -166,6 +167,8 @@ async def _wait_for_workloads(run: OperationRun) -> str:
                 break
             run.progress.step(f"waiting for the pods of {name}")
             await trio.sleep(_POLL_SECONDS)
+    if workloads:
+        await deps.wait_for_rules(namespace)
     return ""
 
 
