@@ -123,6 +123,23 @@ class Use(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     must_be_ready: bool = False
 
 
+class ServedBefore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The sites that answered before an operation stopped pods, and the workloads that had a working one."""
+
+    hosts: tuple[str, ...] = ()
+    workloads: tuple[str, ...] = ()
+
+
+class SiteOutage(msgspec.Struct, frozen=True):
+    """A site that an operation has left down. The leader removes the record when the site answers again."""
+
+    host: str
+    ingress: str
+    cause: str
+    remedy: str
+    since: dt.datetime
+
+
 class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """``committed`` is set once the operation may have changed data, and ``state`` is what it then needs to resume.
 
@@ -130,6 +147,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``arrival`` is the revision at the request, which orders the operations that wait. ``uses`` is set while the
     operation holds what it has declared (master/operations/arbiter.py).
     ``stops_target`` is set if a release scales its Deployment to zero for the release command.
+    ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` tells later revocations of the requester from earlier ones. It is not part of
     ``requester``, because earlier releases would then compute another seal.
@@ -143,6 +161,9 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     total_bytes: int = 0
     output: tuple[OutputLine, ...] = ()
     result: Any = None
+    undo_outcome: str | None = None
+    served: ServedBefore | None = None
+    outages: tuple[SiteOutage, ...] = ()
     error: OperationFailure | None = None
     started_at: dt.datetime | None = None
     updated_at: dt.datetime | None = None
@@ -207,10 +228,7 @@ def is_owned_by_operation(obj: Object) -> bool:
 
 def operation_command(verb: str, name: str, namespace: str) -> str:
     """Return the command that follows or cancels an operation."""
-    if name.startswith("drain-"):
-        return f"orchestr8 drain --{verb} {name}"
-    group = "rollout" if name.startswith(f"{RELEASE.lower()}-") else "volume"
-    return f"orchestr8 {group} {verb} {name} -n {namespace}"
+    return f"orchestr8 rollout {verb} {name} -n {namespace}"
 
 
 def describe_release_conflict(name: str, namespace: str, deployment: str) -> str:

@@ -79,8 +79,12 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.databases.upgrade",
         "master.drain.hosts",
         "master.drain.operation",
+        "master.ingress.outages",
+        "master.status.operation_checks",
         "master.storage.transfer.move",
         "master.storage.transfer.restore",
+        "master.whatif.restarts",
+        "master.whatif.simulation",
     ),
 }
 # These serve requests, or background work that is not urgent.
@@ -148,7 +152,6 @@ ON_DEMAND = (
     "master.whatif.outcome",
     "master.whatif.replication",
     "master.whatif.scenarios",
-    "master.whatif.simulation",
     "master.whatif.volumes",
     "release.file",
     "release.keys",

@@ -35,12 +35,15 @@ from orchestr8.master.app_releases import command, followers, rollout
 from orchestr8.master.app_releases.build import build_image
 from orchestr8.master.app_releases.checkout import with_checkout
 from orchestr8.master.app_releases.facts import find_image_facts, read_facts, warn_about_unapplied_values
+from orchestr8.master.app_releases.last_served import has_served, with_last_served_version
 from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
 from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
 from orchestr8.master.app_releases.site import ReleaseSite
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.app_releases.undo import describe_lost_options
+from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
+from orchestr8.master.status.operation_checks import record_served
 from orchestr8.master.storage.rollback.automatic import take_restore_point
 
 _SERVING_KINDS = ("Deployment", "Service", "Ingress")  # the other objects must exist for the release command
@@ -87,6 +90,7 @@ class _Release:
                     await step()
                     await self._save(stage=stage)
             await self._update_followers()
+            await self._written_deployment()  # the followers may have taken minutes
         except rollout.TemplateReplaced:
             await self._save(previous=[])  # an undo would discard the other client's change
             raise
@@ -123,6 +127,7 @@ class _Release:
         else:
             before = await session.find("Deployment", self._name)
             self._image_facts = await find_image_facts(session, self._request.application, before)
+        await rollout.wait_for_held_requests(session)
         live = await self._read()
         objects, before = await self._plan(live), live.get("Deployment")
         checked = [each if each == live.get(each["kind"]) else await self._validate(each) for each in objects]
@@ -149,8 +154,11 @@ class _Release:
             running = self._stored_deployment() if recreates else None
             nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
             await rollout.wait_for_image(session, image, nodes)
+        if changes_pods or stops_pods:
+            await rollout.check_restart(session, checked)
+        await record_served(self._run, ingress_hosts(live.get("Ingress")))
         outdated = followers.outdated_followers(await followers.other_workloads(session), deployment)
-        was_available = before is not None and bool(before.get("status", {}).get("availableReplicas"))
+        was_available = before is not None and has_served(session.view, before)
         self._state = ReleaseState(
             image=image,
             details=details,
@@ -198,9 +206,11 @@ class _Release:
         previous = []
         for earlier in self._state.previous:
             latest = await self._session.find(earlier["kind"], earlier["metadata"]["name"]) or earlier
-            is_stopped = self._state.stops_pods and earlier is self._state.find_previous("Deployment", self._name)
-            if is_stopped and not latest["spec"]["replicas"]:
-                latest["spec"]["replicas"] = earlier["spec"]["replicas"]
+            if earlier is self._state.find_previous("Deployment", self._name):
+                if self._state.stops_pods and not latest["spec"]["replicas"]:
+                    latest["spec"]["replicas"] = earlier["spec"]["replicas"]
+                if self._state.was_available and latest["spec"]["template"] == earlier["spec"]["template"]:
+                    latest = with_last_served_version(self._session.view, latest)
             previous.append(latest)
         self._state = replace(self._state, previous=previous)
 
@@ -239,6 +249,8 @@ class _Release:
             hint = "fix the application, or name a page that shows its health with --health-path"
             raise OperationFailed(f"{name} has started, but {server_error}", hint)
         session.warn(*filter(None, [server_error]))
+        if not server_error:
+            await end_outage(session.deps, session.namespace, self._host)
         self._state = replace(state, site=report)
 
     async def _update_followers(self) -> None:

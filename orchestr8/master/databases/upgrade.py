@@ -33,6 +33,7 @@ from orchestr8.manifests.application_update import CLAIM
 from orchestr8.manifests.databases import upgrade as objects
 from orchestr8.manifests.databases.engines import POSTGRES
 from orchestr8.manifests.databases.objects import REPLICATED_CLASS, Database, claim_name
+from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.ingress.holds import holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
@@ -88,6 +89,8 @@ class _Upgrade:
         self._state = self._run.state(_State)
         if self._state.stage < _Stage.PREPARED:
             await self._prepare()
+        if self._state.stage < _Stage.STOPPED:
+            await self._check_restart()  # again, because pulling the image may have taken minutes
         await self._holding_requests(self._switch)
         await self._finish()
 
@@ -96,7 +99,8 @@ class _Upgrade:
         self._state, session.may_cancel = state, False
         if state.stage == _Stage.OPENING:
             if not await self._uses_new_claim():
-                return f"The claims {state.old.claim} and {state.new.claim} were both kept"
+                kept = f"The claims {state.old.claim} and {state.new.claim} were both kept"
+                return f"{kept}. The Deployment does not use {state.new.claim}, which may have newer writes"
             await self._holding_requests(self._open)
             await self._finish()
             return ""
@@ -162,11 +166,17 @@ class _Upgrade:
         await session.create(claim, dry_run=True)
         await session.client.request("DELETE", session.target(CLAIM, old.claim), dryRun="All")
         await session.client.request("PATCH", session.target("Deployment", old.name), {}, MERGE_PATCH, dryRun="All")
+        await self._check_restart()
         setting = annotations_of(old_claim).get(backup_policy.ENABLED)
         node = pod.spec.node_name or ""
         self._state = _State(old=old, new=new, facts=facts, node=node, claim=claim, backup_setting=setting)
         await self._save(old_claim_uid=old_claim["metadata"]["uid"])
         return True
+
+    async def _check_restart(self) -> None:
+        """The new server has the old one's node and resources, and the preparation proves that it has its image."""
+        run = self._run
+        await run.deps.check_restart(run.deps, PlannedRestart(self._session.server_pods(), run.requester))
 
     async def _prepare(self) -> None:
         session, state = self._session, self._state
@@ -238,6 +248,8 @@ class _Upgrade:
 
         session, state = self._session, self._state
         await session.change(CLAIM, state.new.claim, resume_backups)
+        if not await self._uses_new_claim():  # the Deployment may be back on the claim that is deleted next
+            raise self._changed_meanwhile()
         old = session.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.old.claim)
         if old is not None and state.old_claim_uid in ("", old.metadata.uid):
             await scratch.delete_object(session.client, old)
@@ -246,7 +258,7 @@ class _Upgrade:
             f"{session.name} runs PostgreSQL {self._version} on the claim {state.new.claim}.",
             f"The claim {state.old.claim} was deleted. To see its data: orchestr8 volume list --deleted",
         )
-        await self._run.succeed({})
+        await self._run.write(result={})
 
     async def _restart_old(self) -> None:
         def restart(live: Document) -> Document:

@@ -14,20 +14,21 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, UNSCHEDULED_SECONDS_MAX
+from orchestr8.api.network.request_holds import BACKLOG_SECONDS, HOLD_SECONDS_MAX, UNSCHEDULED_SECONDS_MAX
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites, unfinished_pods
 from orchestr8.master.drain.dependencies import interrupted_services, ready_pods
 from orchestr8.master.drain.session import DrainSession
 from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 
-_POLL_SECONDS, _RETRY_SECONDS = 0.1, 2.0
-_BACKLOG_SECONDS = 4.0  # for the held requests to be sent, before the next hold would stop them again
+_POLL_SECONDS, _RETRY_SECONDS, _RECHECK_SECONDS = 0.1, 2.0, 10.0
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,7 +61,7 @@ async def move_pods(session: DrainSession, namespace: str, planned: set[str], mo
     if away:
         await _move_group(session, namespace, away, [], is_last=False)
     while moves := _finish_harmless(session, moves):
-        await trio.sleep(_BACKLOG_SECONDS if has_moved else 0)
+        await trio.sleep(BACKLOG_SECONDS if has_moved else 0)
         view, has_moved = session.view, False
         allowed = {each: interrupted_services(view, each.pod) for each in moves if await each.evict(True)}
         sites = site_services(session.view, namespace)
@@ -96,6 +97,8 @@ async def _move_group(
         reason = "a pod's volume is only on this node"
         session.run.print(WARNING, f"requests for namespace {namespace} may fail until the node is back: {reason}")
         dependents = set()
+    if dependents and group:  # the hold would end in an outage of sites that are not even on this node
+        await _check_restart(session, [each.pod for each in group])
     async with contextlib.AsyncExitStack() as stack:
         if dependents:
             moving = ", ".join(f"service/{name}" for name in sorted(names))
@@ -107,6 +110,20 @@ async def _move_group(
         # A site's readiness probe may fail while its database is away, so wait for the sites too.
         if (dependents or not is_last) and not await _wait_until_ready(session, namespace, names | dependents):
             session.run.print(WARNING, f"requests for namespace {namespace} may fail until its pods are ready again")
+
+
+async def _check_restart(session: DrainSession, pods: list[Pod]) -> None:
+    """Nobody can answer a refusal in the maintenance window, so that drain waits instead, until its timeout."""
+    plan, announced = PlannedRestart(pods, session.run.requester, avoided_nodes=session.options.nodes), ""
+    while True:
+        try:
+            return await session.deps.check_restart(session.deps, plan)
+        except OperationFailed as refusal:
+            if session.options.window is None:
+                raise
+            if refusal.message != announced:
+                session.run.print(NOTE, announced := refusal.message)
+        await trio.sleep(_RECHECK_SECONDS)
 
 
 async def _wait_until_ready(session: DrainSession, namespace: str, names: Collection[str]) -> bool:

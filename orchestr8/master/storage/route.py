@@ -35,7 +35,7 @@ from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
@@ -54,14 +54,9 @@ from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.route import answer_backups
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.provisioning.nas import check_export
-from orchestr8.master.storage.replication.operations import (
-    ClaimReplication,
-    ProtectParams,
-    RecoverParams,
-    UnprotectParams,
-)
+from orchestr8.master.storage.replication.operations import ClaimReplication, RecoverParams, UnprotectParams
 from orchestr8.master.storage.transfer import placement, sources
-from orchestr8.master.storage.transfer.manager import VolumeDataManager
+from orchestr8.master.storage.transfer.manager import VolumeDataManager, restart_check
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
@@ -75,15 +70,16 @@ _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
 
-async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
-    return await _VolumeHandler(deps).answer(call)
+async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
+    return await _VolumeHandler(deps, call.identity).answer(call)
 
 
 class _VolumeHandler:
-    def __init__(self, deps: FeatureDeps) -> None:
+    def __init__(self, deps: ApiDeps, caller: Identity) -> None:
         self._deps = deps
         self._store = deps.store
-        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+        check = restart_check(deps, caller)
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, check_restart=check)
 
     async def answer(self, call: Call) -> AnyResponse:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""
@@ -117,7 +113,7 @@ class _VolumeHandler:
                 replication = ClaimReplication(deps, namespace, claim)
                 match request.method, verb:
                     case "POST", "protect":
-                        return progress_response(functools.partial(replication.protect, request.json(ProtectParams)))
+                        return replication.protect(call)
                     case "POST", "unprotect":
                         return progress_response(
                             functools.partial(replication.unprotect, request.json(UnprotectParams))

@@ -209,7 +209,7 @@ async def test_refused_edit_names_the_operation_only_to_those_who_may_know_it(wo
     await world.request("POST", RBAC.replace("namespaces", "clusterroles"), {"metadata": name, "rules": rules})
     await world.request("POST", RBAC.replace("namespaces", "clusterrolebindings"), binding)
     await start_slow_restore(world)
-    assert b"orchestr8 volume cancel mine -n default" in (await cordon()).body
+    assert b"orchestr8 rollout cancel mine -n default" in (await cordon()).body
     refused = await cordon(who=BOB)
     assert refused.status == 409 and b"mine" not in refused.body and b"default" not in refused.body
     await outcome(world)
