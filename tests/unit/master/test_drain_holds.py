@@ -39,6 +39,7 @@ class Drain:
             sessions=self, store=SimpleNamespace(view=lambda: self.view, read_barrier=trio.lowlevel.checkpoint)
         )
         self.deps.check_restart, self.options = AsyncMock(), SimpleNamespace(nodes=("n1",), window=None)
+        self.deps.wait_for_rules = AsyncMock()
         self.run = SimpleNamespace(print=lambda *_: None, operation=SimpleNamespace(id="drain"), requester=None)
         self.world.put(Namespace(metadata=ObjectMeta(name="kube-system")))
         self.world.put(codec.decode("Ingress", INGRESS))
