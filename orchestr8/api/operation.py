@@ -149,7 +149,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``stops_target`` is set if a release scales its Deployment to zero for the release command.
     ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
-    ``credential_issued_after`` tells later revocations of the requester from earlier ones. It is not part of
+    ``credential_issued_after`` separates the requester's later revocations from earlier ones. It is not part of
     ``requester``, because earlier releases would then compute another seal.
     """
 

@@ -113,7 +113,7 @@ async def _move_group(
 
 
 async def _check_restart(session: DrainSession, pods: list[Pod]) -> None:
-    """Nobody can answer a refusal in the maintenance window, so that drain waits instead, until its timeout."""
+    """The maintenance window has no user to act on a refusal, so its drain waits instead, until its timeout."""
     plan, announced = PlannedRestart(pods, session.run.requester, avoided_nodes=session.options.nodes), ""
     while True:
         try:

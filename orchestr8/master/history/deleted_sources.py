@@ -1,7 +1,7 @@
 """Decide whether the revert of a namespace may bring back a git source that was deleted with it. Pure.
 
-A source keeps its owner. If it passed to the user who reverts, whoever controls the repository would gain that user's
-permissions. Whoever reverts also controls the new namespace and its Secrets, so only the owner or an administrator may
+A source keeps its owner. If it passed to the user who reverts, anyone who can push to the repository would gain that
+user's permissions. That user also controls the new namespace and its Secrets, so only the owner or an administrator may
 start the source again.
 """
 

@@ -199,7 +199,7 @@ class Owner:
         return version is not None and version.column_line in self.read(sites.DATABASE, site.namespace)
 
     def missing_writes(self, site: Site, store: str, lines: list[str], before: float = math.inf) -> list[str]:
-        """Return the writes acknowledged ``before`` a time that ``lines`` lack, although nobody asked for that."""
+        """Return the writes acknowledged ``before`` a time that ``lines`` lack, unless a restore discarded them."""
         present = set(lines)
         discards = [each for each in self.discards if each.store == store and site.namespace == NAMESPACE]
         return [

@@ -156,7 +156,7 @@ def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:
 def check_replaceable(view: View, volumes: Sequence[PersistentVolume], *, is_plan: bool = False) -> None:
     """Raise Conflict if deleting a running pod of the volumes would lose it, or count as a failure of its Job.
 
-    A plan ignores the pods of operations, because it is carried out only after those have ended.
+    A plan ignores the pods of operations, because it is applied only after those have ended.
     """
     lost = [
         pod

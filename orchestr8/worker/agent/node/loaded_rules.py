@@ -1,4 +1,4 @@
-"""Tells the masters which revision of the assignments this node's Service rules reflect."""
+"""Reports to the masters which revision of the assignments this node's Service rules reflect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The revert of a namespace brings back its git sources, but never with permissions that nobody has granted."""
+"""The revert of a namespace brings back its git sources, but never with permissions that no user has granted."""
 
 from __future__ import annotations
 
