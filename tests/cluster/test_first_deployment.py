@@ -144,6 +144,7 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
 
     _preview(tab, {"Image": WEB})
     expect(panel).to_contain_text("web already exists")
+    fresh.cli("rollout", "follow", "deploy/web", check=False, timeout_seconds=180)  # until then, edits are refused
     fresh.cli("set", "image", "deploy/web", f"web={REGISTRY}/web:theirs")
     button(panel, "Update").click()
     expect(panel).to_contain_text("changed since the preview")
