@@ -28,16 +28,20 @@ class StopDelay:
         self._deadline = min(self._deadline, termination.awaits_nodes_until(now, grace_seconds))
 
     def is_serving(self, now: float) -> bool:
-        """Return whether the minimum delay is still running."""
-        return self._serving_until > now
+        """Return whether the delay is still running."""
+        return self._ends_at > now
 
     def advance(self, now: float, nursery: trio.Nursery) -> float:
         """Return until when a deleted pod keeps serving its Services. Any other terminating pod stops now."""
-        if self.is_serving(now):
+        if self._serving_until > now:
             self._serving_until = termination.serves_until(self._serving_until, self._uid, self._slices(), now)
-        if self.is_serving(now) and not self._is_waiting:
+        if self._serving_until > now and not self._is_waiting:
             self._is_waiting = True
             nursery.start_soon(self._wait)
+        return self._ends_at
+
+    @property
+    def _ends_at(self) -> float:
         return max(self._serving_until, self._deadline if self._is_waiting else -math.inf)
 
     async def _wait(self) -> None:
