@@ -54,7 +54,7 @@ def hung_release(cluster: Cluster, here: Space, request: pytest.FixtureRequest) 
     with running(cluster, here, name, *deploy(name, "hung", command)):
         operation = wait_for_release(here, name, "has committed", committed=True)
         yield name, operation
-    cluster.cli("rollout", "cancel", operation, "-n", here.name, check=False)
+    cluster.cli("rollout", "cancel", f"deploy/{name}", "-n", here.name, check=False, timeout_seconds=180)
     cluster.kubectl("delete", "deployment", name, "-n", here.name, "--ignore-not-found")
     cluster.kubectl("delete", "pods", f"--selector={APPLICATION_LABEL}={name}", "-n", here.name, "--grace-period=1")
 
