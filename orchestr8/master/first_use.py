@@ -55,7 +55,6 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.ingress.routes.order",
     ),
     ("PersistentVolume", "PersistentVolumeClaim"): (
-        "master.apiserver.admission.pinned_workloads",
         "master.nodes.csi_grants",
         "master.nodes.csi_reports",
         "master.storage.access.lock_steps",

@@ -86,7 +86,9 @@ def send_change(
     Concurrent changes to other fields are fine, because controllers make them all the time. Raises Conflict if a
     patched field has changed.
     """
-    attempts = Attempts(_MAX_ATTEMPTS)
+    attempts = Attempts(
+        _MAX_ATTEMPTS, exhausted=Conflict(f"{item.text} keeps being modified by another client: try again")
+    )
     while True:
         current = cluster.get(item)
         if field := conflicting_field(patch, before, current):

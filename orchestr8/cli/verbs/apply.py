@@ -167,7 +167,8 @@ def apply_manifest(api: ApiClient, placed: PlacedManifest, *, dry_run: bool, is_
     """
     if placed.document["metadata"].get("resourceVersion"):  # if it is out of date, a retry cannot succeed
         return _Attempt(api, placed, dry_run, is_import).run()
-    attempts = Attempts(_MAX_ATTEMPTS, (AlreadyExists, Conflict))
+    exhausted = Conflict(f"{placed.item.text} keeps being modified by another client: try again")
+    attempts = Attempts(_MAX_ATTEMPTS, (AlreadyExists, Conflict), exhausted)
     while True:
         with attempts:
             return _Attempt(api, placed, dry_run, is_import).run()
