@@ -55,6 +55,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.ingress.routes.order",
     ),
     ("PersistentVolume", "PersistentVolumeClaim"): (
+        "master.apiserver.admission.pinned_workloads",
         "master.nodes.csi_grants",
         "master.nodes.csi_reports",
         "master.storage.access.lock_steps",

@@ -114,7 +114,7 @@ AREAS = {
         "master/clones master/databases manifests/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
-        "cluster/ingress/test_database_upgrade.py simulation/procedures/test_volumes.py "
+        "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py "
         "integration/manifests/databases cluster/data/test_superuser.py simulation/combinations",
     ),
     "plugins": Area(

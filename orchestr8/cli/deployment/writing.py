@@ -9,7 +9,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.client.resources import with_query
 from orchestr8.compose.objects import API_VERSIONS
-from orchestr8.errors import Conflict, Forbidden, NotFound
+from orchestr8.errors import Forbidden, NotFound
 from orchestr8.manifests.application import Document
 from orchestr8.manifests.export import as_manifest
 from orchestr8.util.retries import Attempts
@@ -52,9 +52,7 @@ def ensure_namespace(cluster: Cluster, sender: ChangeSender) -> None:
 def write_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, str], plan: Planner) -> list[Document]:
     """Write and print the planned objects, and return them. A concurrent change causes a new plan."""
     done: dict[str, Document] = {}
-    attempts = Attempts(
-        _MAX_ATTEMPTS, exhausted=Conflict("the objects keep being modified by another client: try again")
-    )
+    attempts = Attempts(_MAX_ATTEMPTS)
     while True:
         live = read_objects(cluster, names)
         remaining = [each for each in plan(live) if each["kind"] not in done]

@@ -86,9 +86,7 @@ def send_change(
     Concurrent changes to other fields are fine, because controllers make them all the time. Raises Conflict if a
     patched field has changed.
     """
-    attempts = Attempts(
-        _MAX_ATTEMPTS, exhausted=Conflict(f"{item.text} keeps being modified by another client: try again")
-    )
+    attempts = Attempts(_MAX_ATTEMPTS)
     while True:
         current = cluster.get(item)
         if field := conflicting_field(patch, before, current):

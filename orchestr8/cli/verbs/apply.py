@@ -167,8 +167,7 @@ def apply_manifest(api: ApiClient, placed: PlacedManifest, *, dry_run: bool, is_
     """
     if placed.document["metadata"].get("resourceVersion"):  # if it is out of date, a retry cannot succeed
         return _Attempt(api, placed, dry_run, is_import).run()
-    exhausted = Conflict(f"{placed.item.text} keeps being modified by another client: try again")
-    attempts = Attempts(_MAX_ATTEMPTS, (AlreadyExists, Conflict), exhausted)
+    attempts = Attempts(_MAX_ATTEMPTS, (AlreadyExists, Conflict))
     while True:
         with attempts:
             return _Attempt(api, placed, dry_run, is_import).run()

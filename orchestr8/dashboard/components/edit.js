@@ -139,7 +139,7 @@ class EditForm {
     try {
       await step();
     } catch (error) {
-      if (error.status === 409 && this.path) await this.attempt(() => this.showConflict());
+      if (error.status === 409 && this.path) await this.attempt(() => this.showConflict(error));
       else fill(this.errors, failure(error));
     }
   }
@@ -175,8 +175,10 @@ class EditForm {
     this.onSaved(object);
   }
 
-  async showConflict() {
+  async showConflict(error) {
     const theirs = await this.read(false);
+    // An edit that would break a running operation gets 409 too.
+    if (theirs.text === this.base.text) return fill(this.errors, failure(error));
     const mine = this.area.value;
     const both = merged(this.base.text, mine, theirs.text);
     const choice = (label, text) => {

@@ -209,6 +209,8 @@ class _Release:
             if earlier is self._state.find_previous("Deployment", self._name):
                 if self._state.stops_pods and not latest["spec"]["replicas"]:
                     latest["spec"]["replicas"] = earlier["spec"]["replicas"]
+                if has_served(self._session.view, latest):  # it may have been scaled up since the release began
+                    self._state = replace(self._state, was_available=True)
                 if self._state.was_available and latest["spec"]["template"] == earlier["spec"]["template"]:
                     latest = with_last_served_version(self._session.view, latest)
             previous.append(latest)

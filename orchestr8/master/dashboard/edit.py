@@ -76,7 +76,7 @@ async def _replace(
     client: ObjectClient, target: ResourceTarget, document: Document, edit: Edit, options: dict[str, str]
 ) -> tuple[str, Document]:
     """Replace the object. Return its previous text and the new object."""
-    for _ in range(_ATTEMPTS):
+    for remaining in reversed(range(_ATTEMPTS)):
         live = await client.request("GET", target)
         before = await to_yaml(live)
         if edit.resource_version != live["metadata"]["resourceVersion"] and before != edit.base:
@@ -85,7 +85,7 @@ async def _replace(
             whole = with_server_part(document, live)
             return before, await client.request("PUT", target, whole, fieldValidation="Strict", **options)
         except RequestRejected as error:
-            if error.status != 409:
+            if error.status != 409 or not remaining:
                 raise
     raise Conflict(f'{target.resource} "{target.name}" was changed by another client since you opened it')
 

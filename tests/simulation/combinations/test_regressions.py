@@ -6,13 +6,6 @@ import pytest
 
 from tests.simulation.combinations.run import check
 from tests.simulation.combinations.scenario import Scenario
-from tests.simulation.story import Violation
-
-
-def known_fault(value: object, fault: str) -> object:
-    """Mark a scenario or seed that still fails. The fix must remove the mark."""
-    return pytest.param(value, marks=pytest.mark.xfail(strict=True, raises=Violation, reason=fault))
-
 
 SCENARIOS = [
     "seed=467 copy=2; 0s move shop; 1s deploy shop good",  # a deploy during a move holds no requests
@@ -24,9 +17,11 @@ SCENARIOS = [
     "seed=569 copy=2; 0s upgrade-database; 16w reapply-database",  # an upgrade deletes the claim that is in use
     "seed=41 copy=2; 0s upgrade-database; 8w reapply-database",  # an edit during an upgrade prolongs the hold
     "seed=34 copy=2; 0s restore db; 4w cordon w1 20",  # a restore stops a pod on a cordoned node
-    known_fault("seed=25 copy=2; 0s cordon w1 20; 1s edit db", "an edit stops a pod on a cordoned node"),
+    "seed=25 copy=2; 0s cordon w1 20; 1s edit db",  # an edit stops a pod on a cordoned node
+    "seed=25 copy=2; 0s edit db; 1s cordon w1 20",  # a cordon keeps an edited pod from returning
     "seed=44 copy=2; 0s deploy shop 500; 0s edit shop",  # a deploy during a restart holds no requests
     "seed=36 copy=2; 0s deploy wiki breaks+500",  # an undone release does not say that the site is down
+    "seed=1 copy=2; 0s scale wiki 0 5; 1s deploy wiki crash",  # a site that starts during a release is not restored
 ]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 from orchestr8.api.cluster.node import Node
@@ -94,7 +95,10 @@ async def test_edits_that_would_break_a_release_are_refused(tmp_path, autojump_c
         node, other = nodes_of_shop(cluster)
         client = cluster.start(deploy(cluster, "v2", migration(60)))
         release = await until_step(cluster, "Release", "running the release command")
+        edited = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "db"}, "spec": {"replicas": 0}}
+        (manifest := tmp_path / "db.json").write_text(json.dumps(edited))
         for line in (
+            f"apply -f {manifest}",
             "scale deploy/shop --replicas 1",
             "delete deploy/shop",
             f"delete pvc/{CLAIM} --wait=false",

@@ -69,6 +69,23 @@ async def test_every_operation_refuses_a_cordon_and_works_after_the_printed_fix(
             await cluster.run("rollout status deploy/shop")
 
 
+async def test_edit_on_a_cordoned_node_is_refused_only_if_it_would_strand_an_application(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version, VOLUME))
+        pod = pod_of(cluster)
+        await cluster.run(f"cordon {pod.spec.node_name}")
+        for line in ("set env deploy/shop A=b", "rollout restart deploy/shop", "rollout undo deploy/shop"):
+            assert f"orchestr8 uncordon {pod.spec.node_name}" in await cluster.fail(line, 4), line
+        for line in ("scale deploy/shop --replicas 2", "rollout pause deploy/shop", "set env deploy/shop A=b"):
+            await cluster.run(line)
+        assert "cordoned node" in await cluster.fail("rollout resume deploy/shop", 4)
+        assert pod_of(cluster).metadata.uid == pod.metadata.uid
+
+        await cluster.run("label deploy/shop orchestr8.io/application-")  # like a manifest from elsewhere
+        await cluster.run("rollout resume deploy/shop")
+
+
 async def test_taint_memory_and_quota_are_named(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path) as cluster:
         await cluster.run(deploy(cluster, "v1", VOLUME))

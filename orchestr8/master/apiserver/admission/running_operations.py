@@ -27,6 +27,7 @@ from orchestr8.master.access.operation_requests import (
     unfinished_requests,
 )
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
+from orchestr8.master.apiserver.admission.pinned_workloads import check_no_restart, check_pod_can_return
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
 from orchestr8.store.view import View
@@ -41,7 +42,7 @@ def check_running_operations(request: AdmissionRequest) -> tuple[str, ...]:
 
 
 def check_edit(view: View, identity: Identity, old: Any, new: Any) -> None:
-    """Raise Conflict if the change would break an operation. ``new`` is None for a deletion."""
+    """Raise Conflict if the change would break an operation or a restart. ``new`` is None for a deletion."""
     if not isinstance(old, _GUARDED_TYPES) or ACTING_OPERATION in identity.extra:
         return
     namespace, name = old.metadata.namespace, old.metadata.name
@@ -54,6 +55,11 @@ def check_edit(view: View, identity: Identity, old: Any, new: Any) -> None:
         for use in operation.status.uses or ():
             if (use.kind, use.name) == (old.kind, name) and not edits.isdisjoint(use.forbids):
                 raise Conflict(_describe_refusal(view, identity, old, operation))
+    if edits and view.stored_list("PersistentVolumeClaim", namespace or None):
+        if "cordon" in edits:
+            check_no_restart(view, new)
+        elif "spec" in edits and isinstance(new, Deployment):
+            check_pod_can_return(view, new)
 
 
 def _edits(old: Any, new: Any) -> Iterator[Edit]:

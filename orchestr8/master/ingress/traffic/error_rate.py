@@ -23,6 +23,7 @@ _WINDOW_MINUTES = 5
 _OPEN_SHARE, _CLOSE_SHARE = 0.05, 0.02  # they differ, so that a rate near the limit does not flap
 _REQUESTS_MIN, _ERRORS_MIN = 20, 10
 _FAILING_MINUTES_MIN = 3  # one short burst can touch two minutes
+_DOWN_SHARE, _DOWN_MINUTES = 0.9, 2  # the last minute may have only just begun
 _CACHE_SECONDS = 20.0
 _READ_SECONDS = 1.0  # use the previous results rather than delay the status
 _STALE_SECONDS = 120.0  # after that, judge by the nodes that respond
@@ -45,15 +46,21 @@ def failing_since(rows: Mapping[int, Sequence[int]], points: int, *, was_failing
     return since
 
 
-def _window(rows: Mapping[int, Sequence[int]], last: int) -> list[Sequence[int]]:
-    return [rows[minute] for minute in range(last - _WINDOW_MINUTES + 1, last + 1) if minute in rows]
+def _is_down(rows: Mapping[int, Sequence[int]], points: int) -> bool:
+    """Return whether nearly all recent requests failed. The proxy's own redirects succeed even then."""
+    recent = _window(rows, points - 1, _DOWN_MINUTES)
+    return sum(row[ERRORS] for row in recent) > _DOWN_SHARE * sum(row[REQUESTS] for row in recent)
+
+
+def _window(rows: Mapping[int, Sequence[int]], last: int, minutes: int = _WINDOW_MINUTES) -> list[Sequence[int]]:
+    return [rows[minute] for minute in range(last - minutes + 1, last + 1) if minute in rows]
 
 
 def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Problem]) -> Iterator[Problem]:
-    """Yield a problem for each Service of a failing site, with the figures of its site that has the most errors."""
+    """Yield a problem for each Service of a failing site, with the figures of its worst site."""
     start_minute, points = traffic.params.start_minute, traffic.params.points
     known_since = {each.hurts: each.since for each in known if each.since is not None}
-    worst: dict[tuple[str, str], tuple[int, int, str, dt.datetime]] = {}
+    worst: dict[tuple[str, str], tuple[bool, int, int, str, dt.datetime]] = {}
     for site, rows in traffic.sites.items():
         window = _window(rows, points - 1)
         requests, errors = (sum(row[column] for row in window) for column in (REQUESTS, ERRORS))
@@ -62,10 +69,10 @@ def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Pr
             minute = failing_since(rows, points, was_failing=earlier is not None)
             if minute is not None and view.get(Service, site.namespace, name) is not None:
                 since = earlier or dt.datetime.fromtimestamp(60 * (start_minute + minute), dt.UTC)
-                found = (errors, max(requests, errors), site.host, since)
+                found = (_is_down(rows, points), errors, max(requests, errors), site.host, since)
                 worst[site.namespace, name] = max(found, worst.get((site.namespace, name), found))
-    for (namespace, name), (errors, requests, host, since) in sorted(worst.items()):
-        yield Problem(
+    for (namespace, name), (is_down, errors, requests, host, since) in sorted(worst.items()):
+        problem = Problem(
             reason="HighErrorRate",
             cause=f"{errors / requests:.0%} of the requests for {host} failed: {errors} of {requests} in the last "
             f"{_WINDOW_MINUTES} minutes got a 5xx response",
@@ -73,6 +80,7 @@ def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Pr
             remedy=f"orchestr8 top sites -n {namespace} --since 1h  # if it began with a deploy, roll that back",
             since=since,
         )
+        yield problem.as_outage() if is_down else problem
 
 
 class ErrorRateChecks:

@@ -3,6 +3,8 @@
 import pytest
 
 from orchestr8.api.well_known import SPARE_DISK
+from orchestr8.errors import Conflict
+from orchestr8.master.apiserver.admission import running_operations
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.dashboard import edit
 from tests.support.apiserver.local_api import Api
@@ -46,6 +48,15 @@ async def test_concurrent_spec_change_conflicts_but_status_change_does_not(api):
     await api.request("PATCH", WEB, {"spec": {"paused": True}}, content_type=MERGE)
     assert (await api.call("POST", EDIT, change)).status == 409
     assert (await api.request("GET", WEB))["spec"]["replicas"] == 2
+
+
+async def test_refusal_is_not_reported_as_a_concurrent_change(api, monkeypatch):
+    def refuse(*_):
+        raise Conflict("that would break operation release-web")
+
+    monkeypatch.setattr(running_operations, "check_edit", refuse)
+    response = await api.call("POST", EDIT, await edited(api))
+    assert response.status == 409 and "operation release-web" in response.value["message"]
 
 
 async def test_a_nodes_report_of_its_free_space_does_not_conflict_and_is_kept(api):

@@ -19,6 +19,7 @@ from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.hosts import site_traffic
 from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks, failing_since
+from orchestr8.problems import FAILURE, WARNING
 from orchestr8.worker.agent.node.traffic_history import SiteCounts
 from tests.support.agent.world import pod
 from tests.support.ingress.traffic import counts, line
@@ -129,6 +130,17 @@ async def test_a_high_error_rate_is_a_problem_until_the_errors_stop(autojump_clo
         assert await after_a_minute(0) == [problem]
         s.silent.clear()
         assert [await after_a_minute(0) for _ in range(5)][-1] == []
+
+
+async def test_a_site_is_a_failure_only_while_nearly_all_requests_fail(autojump_clock):
+    async with _proxies() as s:
+        s.api.store.put(Service(metadata=ObjectMeta(name="web", namespace="default")))
+        checks, severities = ErrorRateChecks(s.api.deps.sessions), []
+        for errors in (48, 48, 48, 48, 0):
+            await _report(s, "w1", counts(50, errors))
+            severities += [each.severity for each in await checks.problems(s.api.store.view(), s.clock.now())]
+            await trio.sleep(50)
+        assert severities == [FAILURE, FAILURE, WARNING]
 
 
 async def test_a_recreated_namespace_does_not_inherit_a_cached_problem(autojump_clock):
