@@ -1,6 +1,6 @@
 """Decide which hosts the maintenance window reboots. Pure.
 
-The stored drains are the only record of a window: a host is tried once in each opening, and nothing follows a failure.
+The stored drains are the only record of a window: a host reboots once in each opening, and nothing follows a failure.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ def master_skip_reason(
 
 
 def tried_hosts(view: View, now: dt.datetime) -> set[str] | None:
-    """Return the hosts that have had their turn in this opening, or None if the window must not start a drain now."""
+    """Return the hosts that have had their turn in this opening, or None if the window must not start a drain now.
+
+    A node that was skipped gets another turn, because its cordon may have been brief, such as that of another drain.
+    """
     if (since := open_since(view, now)) is None:
         return None
     tried: set[str] = set()
@@ -62,7 +65,9 @@ def tried_hosts(view: View, now: dt.datetime) -> set[str] | None:
         if options.window is not None and (operation.status.updated_at or now) >= since:
             if operation.status.phase != SUCCEEDED:
                 return None
-            tried.update(options.nodes if options.window >= since else ())
+            if options.window >= since:
+                tried.update(name for name in options.nodes if view.get(Node, "", name) is None)
+                tried.update((operation.status.result or {}).get("rebooted", ()))
     return tried
 
 

@@ -173,23 +173,41 @@ async def test_the_window_reboots_only_while_it_is_open_and_finishes_its_host(ru
         )
 
 
+async def open_window_during_build(operator, hosts):
+    """Return once the window waits for a build on m2, which needs a reboot."""
+    (container, *_) = hosts.view.list(Pod, "default")[0].spec.containers
+    spec = {
+        "nodeName": "m2",
+        "containers": [{"name": "build", "image": container.image, "command": container.command}],
+    }
+    metadata = {"name": "build", "labels": {BUILD_LABEL: "true"}}
+    await operator.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    await hosts.install_updates("m2")
+    await operator.run(hosts.window(0, 60))
+    await hosts.until(lambda: any("the build" in each.operation.status.step for each in stored_drains(hosts.view)))
+
+
 @pytest.mark.parametrize(("ending", "reboots"), [("delete pod build", ["m2"]), ("cluster maintenance off", [])])
 async def test_the_window_waits_for_a_build_while_it_is_open(running, autojump_clock, ending, reboots):
     async with running() as (operator, hosts):
-        (container, *_) = hosts.view.list(Pod, "default")[0].spec.containers
-        spec = {
-            "nodeName": "m2",
-            "containers": [{"name": "build", "image": container.image, "command": container.command}],
-        }
-        metadata = {"name": "build", "labels": {BUILD_LABEL: "true"}}
-        await operator.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
-        await hosts.install_updates("m2")
-        await operator.run(hosts.window(0, 60))
-        await hosts.until(lambda: any("the build" in each.operation.status.step for each in stored_drains(hosts.view)))
+        await open_window_during_build(operator, hosts)
         assert hosts.cordoned() == []
         await operator.run(ending)
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
         assert (hosts.reboots, hosts.cordoned()) == (reboots, [])
+
+
+async def test_the_window_returns_to_a_node_that_was_cordoned_during_its_turn(running, autojump_clock):
+    async with running() as (operator, hosts):
+        await open_window_during_build(operator, hosts)
+        await operator.run("cordon m2")
+        await operator.run("delete pod build")
+        await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
+        await trio.sleep(30)
+        assert (hosts.phases(), hosts.reboots) == ([SUCCEEDED], [])
+        await operator.run("uncordon m2")
+        await hosts.until(lambda: hosts.phases() == [SUCCEEDED, SUCCEEDED])
+        assert (hosts.reboots, hosts.cordoned()) == (["m2"], [])
 
 
 async def test_turning_the_window_off_and_a_users_cordon_are_respected(running, autojump_clock):
