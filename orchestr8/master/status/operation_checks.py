@@ -198,11 +198,15 @@ async def _probe_once(run: OperationRun, host: str) -> ProxyResult | None:
 
 
 async def _probe_patiently(run: OperationRun, host: str) -> ProxyResult | None:
+    """Repeat a request that fails. Only an answer outweighs an error, because a later request may be held or cut off."""
     started = trio.current_time()
-    while is_server_error(result := await probe_site(run.deps, run.operation.namespace, host)):
+    result = await probe_site(run.deps, run.operation.namespace, host)
+    while is_server_error(result):
         if trio.current_time() - started >= (_ERROR_SECONDS if result == 500 else _PROXY_ERROR_SECONDS):
             break
         await trio.sleep(_RETRY_SECONDS)
+        if not isinstance(latest := await probe_site(run.deps, run.operation.namespace, host), str):
+            result = latest
     return result
 
 
