@@ -32,6 +32,7 @@ from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.view import View
 
+_REBOOTS = "reboots"
 _Workload = Deployment | StatefulSet | DaemonSet
 _WORKLOAD_TYPES: tuple[type[_Workload], ...] = (Deployment, StatefulSet, DaemonSet)
 
@@ -91,10 +92,12 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
 
 
 def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:
+    """Its hold is a lease on each node, so a host that reboots would forward requests before the lease is renewed."""
     scope, parameters = _Scope(view, operation), operation.spec.parameters
     claims = str(parameters.get("claim")), claim_name(scope.name, POSTGRES, str(parameters.get("version")))
     yield from scope.workloads(scope.target(), CHANGES, "spec", "stop", "start", "delete", must_be_ready=True)
     yield from scope.replaced_claims(claims)
+    yield Use(CLUSTER, _REBOOTS, NEEDS)
     yield from _nodes_of(pods_of(view, operation.obj))
 
 
@@ -113,7 +116,7 @@ def declare_drain(view: View, operation: Operation) -> Iterator[Use]:
     parameters, state = operation.spec.parameters, operation.status.state or {}
     nodes = list(parameters.get("nodes") or ())[state.get("position", 0) :]
     if parameters.get("reboot"):
-        yield Use(CLUSTER, "reboots", CHANGES)
+        yield Use(CLUSTER, _REBOOTS, CHANGES)
     yield from (Use(NODE, name, STOPS) for name in (nodes[:1] if parameters.get("reboot") else nodes))
 
 

@@ -198,7 +198,7 @@ async def _probe_once(run: OperationRun, host: str) -> ProxyResult | None:
 
 
 async def _probe_patiently(run: OperationRun, host: str) -> ProxyResult | None:
-    """Repeat a request that fails. Only an answer outweighs an error, because a later request may be held or cut off."""
+    """Repeat a request that fails. Only an answer outweighs an error, because a later request may be cut off."""
     started = trio.current_time()
     result = await probe_site(run.deps, run.operation.namespace, host)
     while is_server_error(result):

@@ -138,3 +138,16 @@ def test_upgrade_refuses_a_cordon_and_keeps_a_claim_that_is_in_use_again(perform
     admit_clients = _Upgrade._open
     monkeypatch.setattr(_Upgrade, "_open", open_and_switch_back)
     perform(story)
+
+
+def test_reboot_of_another_host_waits_for_an_upgrade(perform):
+    """A host that returns has no lease yet, so its proxy would forward requests to the stopped database."""
+
+    async def story(owner):
+        cluster, (other,) = owner.cluster, owner.world.workers.keys() - {owner.node("db")}
+        upgrading = cluster.start("database upgrade db --to 16")
+        await owner.wait_for_writes(3)
+        assert "Waiting for operation databaseupgrade-" in (await cluster.attempt(f"drain {other} --reboot")).output
+        assert (await upgrading.result()).exit_code == 0
+
+    perform(story)
