@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object
 from orchestr8.cli.objects.selection import (
@@ -18,7 +20,7 @@ from orchestr8.cli.objects.selection import (
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_scale_down
-from orchestr8.errors import BadRequest, Conflict
+from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
 from orchestr8.util.retries import Attempts
 
 _MAX_ATTEMPTS = 10
@@ -63,7 +65,11 @@ def scale(
     items = selection.items(cluster, what)
     for item in items:
         announce_scale_down(cluster, item, replicas)
+        claim = _exclusive_claim(cluster, item) if replicas > 1 else ""
         sender.show(item, _scale(cluster, sender, item, replicas, current), f"scaled to {replicas}")
+        if claim:
+            problem = f"only one pod can use the claim {claim}, so the other pods of {item.text} stay Pending"
+            print_warnings([f"{problem}. To go back: orchestr8 scale {item.text} -n {item.namespace} --replicas 1"])
     if wait and not sender.is_dry:
         from orchestr8.cli.objects import rollouts
         from orchestr8.cli.verbs.rollout import wait_rolled_out
@@ -71,6 +77,19 @@ def scale(
         for item in items:
             if item.resource.kind in rollouts.KINDS:
                 wait_rolled_out(cluster, item, item.namespace, wait_seconds)
+
+
+def _exclusive_claim(cluster: Cluster, item: ResourceRef) -> str:
+    """Return a claim that all pods of the workload mount although only one can, or ""."""
+    if item.resource.kind not in ("Deployment", "ReplicaSet"):
+        return ""
+    with contextlib.suppress(Orchestr8Error):  # scaling needs no permission to read the workload or its claims
+        for volume in cluster.get(item)["spec"]["template"]["spec"].get("volumes") or ():
+            if name := volume.get("persistentVolumeClaim", {}).get("claimName"):
+                claim = cluster.get(ResourceRef(cluster.find("persistentvolumeclaims"), name, item.namespace))
+                if "ReadWriteOncePod" in claim["spec"]["accessModes"]:
+                    return str(name)
+    return ""
 
 
 def _scale(

@@ -168,3 +168,11 @@ def test_seed_determines_a_deploy(tmp_path_factory, inline_threads):
     (project / "compose.yaml").write_text("services: {web: {image: 'registry.test/web:1', environment: {A: b}}}")
     (env_file := project / "shop.env").write_text("TOKEN=one\n")
     assert simulate(1) == simulate(1) != simulate(2)
+
+
+async def test_scale_says_that_a_volume_prevents_a_second_pod(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1", VOLUME))
+        warning = " ".join((await cluster.attempt("scale deploy/shop --replicas 2")).stderr.split())
+        assert "only one pod can use the claim shop-data" in warning
+        assert (await cluster.attempt(warning.partition("To go back: orchestr8 ")[2])).stderr == ""
