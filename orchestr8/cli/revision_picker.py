@@ -47,6 +47,8 @@ def print_revisions(rows: list[Row]) -> None:
 
 
 def _format_health(row: Row) -> str:
+    if outcome := row.get("outcome"):
+        return str(outcome)
     if seconds := row.get("healthySeconds"):
         return ("over " if row["isOlder"] else "") + output.format_age(seconds)
     return "unknown" if seconds is None or row["isOlder"] else "never"

@@ -40,7 +40,8 @@ export function revisionsPath({ kind, metadata }, ...more) {
 }
 
 /** @param {ApiObject} revision */
-export function healthText({ healthySeconds, isOlder, isCurrent }) {
+export function healthText({ healthySeconds, isOlder, isCurrent, outcome }) {
+  if (outcome) return `${outcome} release`;
   if (healthySeconds)
     return `${isCurrent ? "" : "was "}healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;
   return healthySeconds === null || isOlder ? "health unknown" : "never healthy";
@@ -122,7 +123,7 @@ async function scale(workload) {
     announce(`${name} was scaled to ${input.value}.`);
 }
 
-/** Returns the Roll back button. Its dialog preselects revision `number`, or else the newest healthy revision. */
+/** Returns the Roll back button. Its dialog preselects revision `number`, or else the newest good one. */
 export const rollBackButton = (workload, number) =>
   action("Roll back", { need: patchPermission(workload), run: () => rollBack(workload, number) });
 

@@ -241,7 +241,7 @@ function revisionList(page, workload) {
         ],
       },
       { title: "Author", cell: (row) => row.author || muted("unknown") },
-      { title: "Health", cell: (row) => status(row.healthySeconds ? "ok" : "idle", healthText(row)) },
+      { title: "Health", cell: (row) => status(row.healthySeconds && !row.outcome ? "ok" : "idle", healthText(row)) },
       { title: "Age", cell: (row) => age(row.since), sort: (row) => -Date.parse(row.since) },
       { title: "", cell: buttons },
     ],

@@ -49,6 +49,7 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
 
     ``author`` and ``since`` describe its most recent rollout. ``healthy_seconds`` is how long all its replicas were
     available, or None if the history no longer covers it. With ``is_older``, it is only a lower bound.
+    ``outcome`` is "failed" or "cancelled" if a release has undone it.
     """
 
     number: int
@@ -59,6 +60,7 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
     since: dt.datetime | str | None
     healthy_seconds: int | None
     is_older: bool
+    outcome: str
 
 
 async def answer(history: History, deps: FeatureDeps, call: Call) -> Response:
@@ -101,13 +103,13 @@ async def rollout_times(
 
 
 def revision_rows(revisions: Sequence[Revision], past: Sequence[Rollout]) -> list[RevisionRow]:
-    """Return the current revision first, then healthy ones, unknown ones, and those that were never healthy."""
+    """Return the current revision first, then those that were healthy, unknown, never healthy and undone."""
     templates = [(codec.to_builtins(each.template), each) for each in past]
     rows = [_row(each, [rollout for template, rollout in templates if template == each.template]) for each in revisions]
 
-    def rank(row: RevisionRow) -> tuple[bool, int, int]:
+    def rank(row: RevisionRow) -> tuple[bool, bool, int, int]:
         health = 0 if row.healthy_seconds else 1 if row.healthy_seconds is None or row.is_older else 2
-        return not row.is_current, health, -row.number
+        return not row.is_current, bool(row.outcome), health, -row.number
 
     return sorted(rows, key=rank)
 
@@ -123,6 +125,7 @@ def _row(revision: Revision, history_entries: Sequence[Rollout]) -> RevisionRow:
         since=(last.since if last else None) or revision.metadata.get("creationTimestamp"),
         healthy_seconds=math.ceil(sum(each.healthy_seconds for each in history_entries)) if history_entries else None,
         is_older=any(each.since is None for each in history_entries),
+        outcome=revision.outcome,
     )
 
 

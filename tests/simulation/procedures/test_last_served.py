@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.shop import FAILING_CHECK, VOLUME, deploy, served
 
@@ -35,3 +37,12 @@ async def test_nothing_is_undone_if_no_version_has_served(tmp_path, autojump_clo
         for version in ("v1", "v2"):
             assert "previous version" not in await cluster.fail(deploy(cluster, version, check=FAILING_CHECK))
         assert "shop:v2" in await cluster.run("get deploy/shop -o yaml")
+
+
+async def test_rollback_offers_an_undone_revision_last(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version))
+        await cluster.fail(deploy(cluster, "v3", script="sleep 1; exit 1"))
+        rows = json.loads(await cluster.run("get --raw /orchestr8/v1/revisions/default/deployments/shop"))["revisions"]
+        assert [(each["number"], each["outcome"]) for each in rows] == [(4, ""), (1, ""), (3, "failed")]

@@ -6,6 +6,7 @@ import functools
 
 import trio
 
+from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, Revision
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import deployment
 from orchestr8.master.history import workload_revisions
@@ -65,6 +66,17 @@ async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(aut
     await roll_out(api, 50, healthy=True)
     now = (await api.request("GET", f"{ROUTE}/deployments/web"))["revisions"][0]
     assert (now["number"], now["isCurrent"], now["healthySeconds"], now["images"]) == (5, True, 250, ["web:2"])
+
+
+def test_undone_revision_is_offered_last_although_its_pods_were_ready():
+    def revision(number, **annotations):
+        template = {"spec": {"containers": [{"name": "main", "image": f"web:{number}"}]}}
+        return Revision(number, template, {"annotations": annotations}, is_current=number == 3)
+
+    rows = workload_revisions.revision_rows(
+        [revision(1), revision(2, **{RELEASE_OUTCOME: "2:failed"}), revision(3)], []
+    )
+    assert [(each.number, each.outcome) for each in rows] == [(3, ""), (1, ""), (2, "failed")]
 
 
 async def test_route_requires_read_access_to_the_workload_and_its_revisions():
