@@ -116,6 +116,8 @@ def print_site(cluster: Cluster, document: object) -> None:
         return
     if result.site is not None:
         warn_about_closed_ports(result.site)
+        for host, report in result.added_sites.items():
+            echo(site_summary(report, host, cluster.namespace, is_new=True))
         echo(site_summary(result.site, result.host, cluster.namespace, is_new=result.is_new_site))
 
 

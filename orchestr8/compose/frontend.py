@@ -14,7 +14,8 @@ from orchestr8.compose.project import Project, Service
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.manifests.application import PORT_NAME, ROLLING_UPDATE, https_ingress, readiness_probes
 from orchestr8.manifests.application_health import use_health_check
-from orchestr8.manifests.application_update import updated_ingress, writable_volumes
+from orchestr8.manifests.application_hosts import HostChange, updated_ingress
+from orchestr8.manifests.application_update import writable_volumes
 
 _BACKEND = "compose.orchestr8.io/backend"  # on the Ingress's Service: the Compose service that it selects
 _DECLARED = "compose.orchestr8.io/backend-ports"  # its ports in the file; the chosen port is kept until they change
@@ -104,7 +105,12 @@ def use_rolling_updates(project: Project, frontend: Frontend | None, conversion:
 
 
 def frontend_objects(
-    project: Project, conversion: ConvertedProject, frontend: Frontend, namespace: str, live: Mapping[str, Object]
+    project: Project,
+    conversion: ConvertedProject,
+    frontend: Frontend,
+    namespace: str,
+    hosts: HostChange,
+    live: Mapping[str, Object],
 ) -> list[Object]:
     """Return the frontend's Service, NetworkPolicy and Ingress. Raises Conflict if a name is in use.
 
@@ -128,7 +134,7 @@ def frontend_objects(
         added = filled(namespace=namespace, annotations=base["metadata"].get("annotations", {}) | recorded)
         objects.append(base | {"metadata": base["metadata"] | added, "spec": base["spec"] | spec})
     ingress = https_ingress(name, namespace, frontend.host, PORT_NAME, own)
-    return [*objects, updated_ingress(ingress, live["Ingress"]) if "Ingress" in live else ingress]
+    return [*objects, updated_ingress(ingress, live.get("Ingress"), hosts)]
 
 
 def _pod_owner(conversion: ConvertedProject, service: str) -> str:

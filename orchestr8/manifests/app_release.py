@@ -16,11 +16,11 @@ from orchestr8.api.images.builds import BuildParams, ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.manifests.application import Application, Document, set_annotation
 from orchestr8.manifests.application_facts import ApplicationFacts
+from orchestr8.manifests.application_hosts import HostChange, host_warnings
 from orchestr8.manifests.application_update import (
     CLAIM,
     change_warnings,
     desired_objects,
-    ingress_hosts,
     main_container,
 )
 from orchestr8.manifests.application_variables import variable_warnings
@@ -57,12 +57,16 @@ class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", 
 
 
 class ReleaseResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """``site`` is the IngressHostReport of ``host``. ``is_new_site`` means that it did not serve before."""
+    """``site`` is the IngressHostReport of ``host``. ``is_new_site`` means that it did not serve before.
+
+    ``added_sites`` has the reports of the other names that the release has added.
+    """
 
     image: str
     host: str = ""
     site: Document | None = None
     is_new_site: bool = False
+    added_sites: dict[str, Document] = {}
 
 
 def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts: ApplicationFacts) -> list[Document]:
@@ -110,9 +114,10 @@ def command_pod(deployment: Document, name: str) -> Document:
 
 
 def plan_warnings(
-    request: ReleaseRequest, deployment: Document, live: Mapping[str, Document], facts: ApplicationFacts
+    request: ReleaseRequest, objects: list[Document], live: Mapping[str, Document], facts: ApplicationFacts
 ) -> list[str]:
-    """Return warnings about data that the planned Deployment does not keep, ignored variables and an outage."""
+    """Return warnings about data and host names that the plan does not keep, ignored variables and an outage."""
+    deployment = deployment_in(objects)
     mounts = [each["mountPath"].rstrip("/") + "/" for each in main_container(deployment).get("volumeMounts", ())]
     name = "NAME:" if mounts else ""
     warnings = [
@@ -130,4 +135,5 @@ def plan_warnings(
         effect = "requests will wait for the new pod" if "Ingress" in live else "expect a short outage"
         warnings.append(f"{effect}: the old pod stops first, so that two pods never share a volume")
     warnings += variable_warnings(request.application, deployment, live.get("Deployment"), facts)
-    return warnings + change_warnings(request.application, deployment, ingress_hosts(live.get("Ingress")))
+    warnings += change_warnings(request.application, deployment)
+    return warnings + host_warnings(HostChange.of(request.application), live.get("Ingress"), objects)

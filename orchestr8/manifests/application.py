@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 import posixpath
 import re
+from collections import Counter
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -20,6 +22,7 @@ Document = dict[str, Any]
 APPLICATION_LABEL = "orchestr8.io/application"  # on every generated object; it also selects the pods
 INGRESS_CLASS = "orchestr8"
 REDIRECT_TO_HTTPS = "ingress.orchestr8.io/redirect-to-https"  # Ingress annotation, enabled by "true"
+REDIRECT_HOSTS = "ingress.orchestr8.io/redirect-hosts"  # Ingress annotation: hosts that redirect to the first other one
 USE_CLUSTER_CA = "ingress.orchestr8.io/cluster-ca"  # Ingress annotation, enabled by "true"
 HTTP_ONLY = "ingress.orchestr8.io/http-only"  # Ingress annotation, enabled by "true"
 LITERAL_PATHS = "ingress.orchestr8.io/literal-paths"  # Ingress annotation, enabled by "true"
@@ -30,6 +33,7 @@ PORT_NAME = "main"
 VOLUME_NAME = "data"
 DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
+_HOSTS_MAX = 50
 STARTUP_SECONDS = 600
 _UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
@@ -47,14 +51,22 @@ class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel
 
 
 class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An absolute ``directory``, and a ``repository``: a git remote with the path in it, or an image without a tag."""
+    """An absolute ``directory``, and a ``repository``: a git remote with the path in it, or an image without a tag.
+
+    ``dockerfile`` is empty for the default one.
+    """
 
     directory: str = ""
     repository: str = ""
+    dockerfile: str = ""
 
 
-class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+class Application(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
+):
     """An application. It gets a Service if it has a ``port``, and an Ingress if it also has a ``host``.
+
+    application_hosts.py describes the other host names. Defaults are omitted because earlier masters reject new fields.
 
     A pod is ready when ``health_path`` responds successfully, or else when the image's HEALTHCHECK passes, or else
     when its port accepts connections.
@@ -72,6 +84,9 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", for
     namespace: str = "default"
     port: int | None = None
     host: str = ""
+    other_hosts: tuple[str, ...] = ()
+    redirected_hosts: tuple[str, ...] = ()
+    removed_hosts: tuple[str, ...] = ()
     env: dict[str, str] = {}
     env_secrets: tuple[str, ...] = ()
     env_file: dict[str, str] | None = None
@@ -110,7 +125,7 @@ def check_application(app: Application) -> None:
         ("namespace", app.namespace, syntax.label(app.namespace)),
         ("image", app.image, syntax.word(app.image) and "must be an image name without spaces, such as nginx:1.27"),
         ("port", app.port, "" if app.port is None else syntax.port(app.port)),
-        ("host", app.host, app.host and host_problem(app.host)),
+        *_host_checks(app),
         *((f"env[{name}]", name, _variable_problem(name, value)) for name, value in app.env.items()),
         *(
             (f"{field}[{name}]", name, syntax.data_key(name) or _variable_problem(name, value))
@@ -146,6 +161,16 @@ def check_application(app: Application) -> None:
         raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
 
 
+def _host_checks(app: Application) -> list[tuple[str, object, str]]:
+    served = (*filter(None, [app.host]), *app.other_hosts)
+    hosts = (*served, *app.redirected_hosts, *app.removed_hosts)
+    if hosts[_HOSTS_MAX:]:
+        return [("host", len(hosts), f"at most {_HOSTS_MAX} host names can be changed at once")]
+    if host := repeated_host(served, app.redirected_hosts, app.removed_hosts):
+        return [("host", host, "can be either served, redirected or removed")]
+    return [("host", each, host_problem(each)) for each in hosts]
+
+
 def check_ownership(name: str, existing: Document) -> None:
     """Raise AlreadyExists unless an existing object was generated for the application ``name``."""
     metadata = existing["metadata"]
@@ -158,6 +183,16 @@ def check_ownership(name: str, existing: Document) -> None:
 
 def normalize_host(host: str) -> str:
     return host.strip().lower().removesuffix(".")
+
+
+def split_hosts(text: str) -> list[str]:
+    return [normalize_host(each) for each in text.replace(",", " ").split()]
+
+
+def repeated_host(*groups: Iterable[str]) -> str:
+    """Return a host name that is in more than one of the groups, or ""."""
+    counts = Counter(host for each in groups for host in set(map(normalize_host, each)))
+    return min((host for host, count in counts.items() if count > 1), default="")
 
 
 def host_problem(host: str) -> str:

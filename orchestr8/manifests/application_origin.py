@@ -61,7 +61,10 @@ def check_same_origin(
 
     Earlier releases recorded no origin, so only another host name casts doubt on their applications.
     """
-    if normalize_host(host) in hosts or (_is_same(origin, earlier) if earlier else not (host and hosts)):
+    if normalize_host(host) in hosts:
+        return
+    has_other_host = bool(host and hosts)
+    if not (_differs(origin, earlier, has_other_host=has_other_host) if earlier else has_other_host):
         return
     source = f" from {earlier.repository or earlier.directory}" if earlier else ""
     serving = f", which serves {', '.join(hosts)}" if hosts else ""
@@ -71,7 +74,18 @@ def check_same_origin(
     )
 
 
-def _is_same(new: ApplicationOrigin, old: ApplicationOrigin) -> bool:
+def dockerfile_name(path: str | None) -> str:
+    """Return the form in which an origin records the option --dockerfile."""
+    name = posixpath.normpath(path or "Dockerfile")
+    return "" if name == "Dockerfile" else name
+
+
+def _differs(new: ApplicationOrigin, old: ApplicationOrigin, *, has_other_host: bool) -> bool:
+    """One repository may hold several applications, but an application may also rename its Dockerfile."""
+    return not _is_same_place(new, old) or (has_other_host and new.dockerfile != old.dockerfile)
+
+
+def _is_same_place(new: ApplicationOrigin, old: ApplicationOrigin) -> bool:
     if new.repository and old.repository:  # a CI runner checks out every repository in the same directory
         return new.repository in (old.repository, old.directory) or old.repository == new.directory
     return bool({new.directory, new.repository} & {old.directory, old.repository} - {""})

@@ -27,21 +27,19 @@ from orchestr8.manifests.application import (
     check_ownership,
     claim_name,
     main_container,
-    normalize_host,
     set_annotation,
     volume_name,
 )
 from orchestr8.manifests.application_facts import ApplicationFacts
+from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, main_host, updated_ingress
 
 __all__ = [
     "CLAIM",
     "change_warnings",
     "check_not_deleted",
     "desired_objects",
-    "ingress_hosts",
     "main_container",
     "object_names",
-    "updated_ingress",
     "writable_volumes",
 ]
 
@@ -70,12 +68,12 @@ def desired_objects(
         check_ownership(app.name, deployment)
         application_origin.check_same_application(app, deployment, hosts)
         app = replace(app, volume=app.volume and _volume_to_write(app, app.volume, deployment))
+    if any(change := HostChange.of(app)):
+        app = replace(app, host=main_host(change, live.get("Ingress")))
     if app.port is None:
         port, is_from_image = _choose_port(deployment, image_ports)
         app, image_port = replace(app, port=port), port if is_from_image else None
-    objects = [
-        _updated(app, new, live[new["kind"]]) if new["kind"] in live else new for new in application_objects(app)
-    ]
+    objects = [_updated(app, new, live.get(new["kind"]), change) for new in application_objects(app)]
     desired = next(each for each in objects if each["kind"] == "Deployment")
     set_annotation(desired, _IMAGE_PORT, str(image_port or ""))
     application_origin.record_origin(desired, app.origin)
@@ -86,17 +84,14 @@ def desired_objects(
     return objects
 
 
-def change_warnings(app: Application, deployment: Document, earlier_hosts: Sequence[str]) -> list[str]:
+def change_warnings(app: Application, deployment: Document) -> list[str]:
     """Return the effects of deploying ``app`` as ``deployment`` that the user may not expect."""
-    warnings = [
+    return [
         f"{name} in the env file has no effect, because it is also set directly. "
         f"To remove that value: orchestr8 set env deploy/{app.name} -n {app.namespace} {name}-"
         for each in main_container(deployment).get("env", ())
         if (name := each["name"]) in (app.env_file or ()) and name not in app.env
     ]
-    if app.host and earlier_hosts and normalize_host(app.host) not in earlier_hosts:
-        warnings.append(f"{normalize_host(app.host)} replaces {earlier_hosts[0]}, which is no longer served")
-    return warnings
 
 
 def _apply_facts(
@@ -162,25 +157,6 @@ def _volume_to_write(app: Application, volume: ApplicationVolume, deployment: Do
     return volume
 
 
-def ingress_hosts(ingress: Document | None) -> list[str]:
-    rules = ingress["spec"].get("rules", ()) if ingress else ()
-    return [rule["host"] for rule in rules if "*" not in rule.get("host", "*")]
-
-
-def updated_ingress(new: Document, live: Document) -> Document:
-    """Return the live Ingress with the new host instead of its first one, unless it already serves that host."""
-    result, (host,), before = copy.deepcopy(live), ingress_hosts(new), ingress_hosts(live)
-    if not before:
-        return result | {"spec": new["spec"]}
-    if host not in before:
-        for rule in result["spec"]["rules"]:
-            if rule.get("host") == before[0]:
-                rule["host"] = host
-        for tls in result["spec"].get("tls", ()):
-            tls["hosts"] = [host if each == before[0] else each for each in tls.get("hosts", ())]
-    return result
-
-
 def writable_volumes(pod_spec: Document) -> list[str]:
     """Return the volumes in which an old and a new pod would write to the same files."""
     mounts = [mount for each in pod_spec["containers"] for mount in each.get("volumeMounts", ())]
@@ -209,11 +185,14 @@ def check_not_deleted(live: Document) -> None:
         raise Conflict(f"{live['kind']} {meta['name']} is being deleted: {advice}")
 
 
-def _updated(app: Application, new: Document, live: Document) -> Document:
-    check_ownership(app.name, live)
-    check_not_deleted(live)
+def _updated(app: Application, new: Document, live: Document | None, hosts: HostChange) -> Document:
+    if live is not None:
+        check_ownership(app.name, live)
+        check_not_deleted(live)
     if new["kind"] == "Ingress":
-        return updated_ingress(new, live)
+        return updated_ingress(new, live, hosts)
+    if live is None:
+        return new
     result = copy.deepcopy(live)
     spec = result["spec"]
     if new["kind"] == "Deployment":

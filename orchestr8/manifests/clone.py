@@ -29,8 +29,10 @@ from orchestr8.api.well_known import (
 )
 from orchestr8.errors import BadRequest
 from orchestr8.manifests import export
-from orchestr8.manifests.application import Document, annotations_of
+from orchestr8.manifests.application import REDIRECT_HOSTS, Document, annotations_of, set_annotation
+from orchestr8.manifests.application_hosts import redirected_hosts
 from orchestr8.manifests.application_update import CLAIM
+from orchestr8.manifests.clone_variables import use_copy_hosts
 
 SKIP = "orchestr8.io/skip-clone"  # "true" leaves an object out of copies, and makes the copy of a claim empty
 CLONE_OF = "orchestr8.io/clone-of"  # on the copy's Namespace, for people; the leader trusts only its own record
@@ -77,11 +79,15 @@ class CloneOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClonePlan(msgspec.Struct, frozen=True):
-    """``objects`` are in the order of their creation. ``hosts`` maps production's host names to the copy's."""
+    """``objects`` are in the order of their creation. ``hosts`` maps production's host names to the copy's.
+
+    ``variables`` are those in which these names were replaced.
+    """
 
     objects: list[Document]
     hosts: dict[str, str]
     notes: list[str]
+    variables: list[str]
 
 
 class _LeftOut(Exception):
@@ -106,7 +112,7 @@ def plan_clone(documents: Sequence[Document], options: CloneOptions) -> ClonePla
             ) from error
     # Limits must precede the pods whose defaults they set.
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
-    return ClonePlan(objects, hosts, notes)
+    return ClonePlan(objects, hosts, notes, use_copy_hosts(objects, hosts))
 
 
 def describe_uncopied_kind(resource: str, documents: Iterable[Document], *, may_list: bool) -> str:
@@ -204,6 +210,8 @@ def _copy_of(document: Document, options: CloneOptions, hosts: Mapping[str, str]
         _make_internal(manifest["spec"])
     elif kind == "Ingress":
         _rename_hosts(manifest["spec"], hosts)
+        if redirected := redirected_hosts(manifest):
+            set_annotation(manifest, REDIRECT_HOSTS, ",".join(hosts[each] for each in redirected if each in hosts))
     elif kind == "NetworkPolicy":
         _keep_ingress_rules(manifest["spec"], options)
     elif kind == "RoleBinding":
@@ -296,8 +304,10 @@ def _keep_own_accounts(binding: Document, options: CloneOptions) -> None:
 
 
 def _map_hosts(documents: Sequence[Document], options: CloneOptions) -> dict[str, str]:
-    rules = (rule for each in documents if each["kind"] == "Ingress" for rule in each["spec"].get("rules", ()))
-    used = sorted({rule["host"] for rule in rules if rule.get("host")}, key=lambda it: ("*" in it, len(it), it))
+    ingresses = [each for each in documents if each["kind"] == "Ingress"]
+    named = {rule["host"] for each in ingresses for rule in each["spec"].get("rules", ()) if rule.get("host")}
+    redirected = {host for each in ingresses for host in redirected_hosts(each)}
+    used = sorted(named, key=lambda it: ("*" in it, it in redirected, len(it), it))
     if not options.host or not used:
         return {}
     main = options.main_host if options.main_host in used else used[0]

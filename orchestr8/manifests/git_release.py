@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -11,11 +12,13 @@ from orchestr8 import limits
 from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.manifests.app_release import ReleaseRequest
 from orchestr8.manifests.application import Application
+from orchestr8.manifests.application_hosts import HostChange
 
 T = TypeVar("T", bound=msgspec.Struct)
 DEFAULT_PREVIEWS, PREVIEWS_MAX = 5, 20  # each one is a full copy of the data
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
 _SecretId = Annotated[str, msgspec.Meta(pattern=SECRET_ID)]
+_Pattern = Annotated[str, msgspec.Meta(max_length=200)]
 _FEW = msgspec.Meta(max_length=100)
 
 
@@ -43,18 +46,26 @@ class GitLocation(msgspec.Struct, frozen=True, kw_only=True, rename="camel", for
     every_seconds: Annotated[int, msgspec.Meta(ge=limits.SOURCE_EVERY_SECONDS_MIN, le=limits.SECONDS_MAX)] | None = None
 
 
-class FollowRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+class FollowRequest(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
+):
     """A request to release each new commit. ``release`` has no image. ``no_cache`` applies to the next release.
 
-    ``previews`` is a pattern for the branches that get a preview. None keeps the earlier value.
+    ``previews`` and ``other_previews`` are patterns for the branches that get a preview. None keeps the earlier ones.
+    Defaults are omitted because earlier masters reject new fields.
     """
 
     location: GitLocation
     release: ReleaseRequest
     build: GitBuild = GitBuild()
     no_cache: bool = False
-    previews: Annotated[str, msgspec.Meta(max_length=200)] | None = None
+    previews: _Pattern | None = None
+    other_previews: Annotated[tuple[_Pattern, ...], msgspec.Meta(max_length=PREVIEWS_MAX)] = ()
     max_previews: Annotated[int, msgspec.Meta(ge=1, le=PREVIEWS_MAX)] | None = None
+
+    @property
+    def preview_patterns(self) -> tuple[str, ...]:
+        return (self.previews, *self.other_previews) if self.previews else ()
 
 
 def with_earlier_values(new: T, earlier: T) -> T:
@@ -71,8 +82,18 @@ def with_earlier_values(new: T, earlier: T) -> T:
 def with_earlier_options(new: ReleaseRequest, earlier: ReleaseRequest) -> ReleaseRequest:
     """Combine the options of two commands, of which the first has not taken effect yet."""
     app, before = new.application, earlier.application
+    change, pending = HostChange.of(app), HostChange.of(before)
+    named = {*change.served, *change.removed}
+
+    def unless_named(hosts: Iterable[str]) -> tuple[str, ...]:
+        return tuple(each for each in hosts if each not in named)
+
     combined = replace(
         with_earlier_values(app, before),
+        host=app.host or ("" if pending.main in named else before.host),
+        other_hosts=(*unless_named(pending.added), *change.added),
+        redirected_hosts=(*unless_named(pending.redirected), *change.redirected),
+        removed_hosts=(*unless_named(pending.removed), *change.removed),
         env=before.env | app.env,
         secret_env=before.secret_env | app.secret_env,
         is_name_implied=app.is_name_implied,

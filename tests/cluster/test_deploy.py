@@ -117,12 +117,38 @@ def test_updates_and_rollback_lose_no_request_and_a_crash_is_explained(lab: Lab)
 
 
 @pytest.mark.slow
+def test_host_names_are_added_redirected_and_removed_and_the_build_knows_its_commit(lab: Lab) -> None:
+    shell, main, others = Shell(lab, "cafe"), "cafe.example.org", ("cafe.example.net", "www.cafe.example.org")
+
+    def get(host: str) -> str:
+        shell(f"orchestr8 certificate ingress-ca {host} > /tmp/ca.crt")
+        report = "-w ' %{http_code} %{redirect_url}'"
+        return shell(f"curl -s --cacert /tmp/ca.crt --resolve {host}:443:{shell.host.ip} {report} https://{host}/a?b")
+
+    shell.write_application("v1")
+    (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}ARG SOURCE_COMMIT\nENV COLOR=$SOURCE_COMMIT\n")
+    git = "git -c user.name=test -c user.email=test@example.org"
+    commit = shell(f"git init -q; git add .; {git} commit -qm Open; git rev-parse HEAD").strip()
+    printed = shell(f"orchestr8 deploy . --host {main} --redirect {others[1]}")
+    assert printed.endswith(f"\nhttps://{main}\n") and f"Point {others[1]} at" in printed
+    assert shell.run(f"orchestr8 expose deploy/cafe --host {others[0]}").stderr == ""
+    shell(f"orchestr8 deploy . --host {main}")
+    assert list(map(get, (main, *others))) == [f"v1 {commit} 200 "] * 2 + [f" 308 https://{main}/a?b"]
+
+    assert f"{main} is no longer served" in shell(f"orchestr8 deploy . --host {main}- 2>&1")
+    until("it is gone", lambda: ask(shell.host.ip, main)[0], holds=(404).__eq__)
+    assert list(map(get, others)) == [f"v1 {commit} 200 ", f" 308 https://{others[0]}/a?b"]
+    shell("orchestr8 delete deploy,service,ingress -l orchestr8.io/application=cafe")
+
+
+@pytest.mark.slow
 def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab) -> None:
     shell, host = Shell(lab, "wiki"), "wiki.example.org"
     shell.write_application("v1")
     services = {"web": {"build": ".", "ports": ["80:8080"], "environment": {"COLOR": "blue"}}}
     (shell.directory / "compose.yaml").write_text(json.dumps({"services": services}))
     trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
+    shell(f"orchestr8 deploy . --redirect www.{host}")
     with Asking(shell.host.ip, host, trust=trust, method="POST") as load:
         shell.write_application("v2")
         assert shell("orchestr8 deploy .").endswith(f"\nhttps://{host}\n")
@@ -130,6 +156,9 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
         load.wait_for_responses(20)
     assert not load.failures
     assert ask(shell.host.ip, host, trust=trust) == (200, "v2 blue")
+    assert (
+        ask(shell.host.ip, f"www.{host}", trust=shell(f"orchestr8 certificate ingress-ca www.{host} -n wiki"))[0] == 308
+    )
 
     (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK --interval=1s --retries=1 CMD false\n")
     failed = shell.run("orchestr8 deploy .")

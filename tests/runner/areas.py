@@ -78,7 +78,8 @@ AREAS = {
     "certificates": Area("master/ingress/acme cli/verbs/cert_dns.py", "install/test_dns_certificates.py"),
     "releases": Area(
         "master/app_releases master/operations cli/deployment cli/app_releases.py cli/release_source.py "
-        "cli/verbs/deploy.py cli/verbs/rollback.py manifests/*.py",
+        "cli/verbs/deploy.py cli/verbs/expose.py cli/verbs/rollback.py manifests/*.py "
+        "master/status/operation_checks.py",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/test_app_releases.py "
         "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
         "cluster/test_app_releases.py",

@@ -22,6 +22,7 @@ NAMESPACE_BUSY, PREVIEWS_BUSY, NODE_BUSY = "NamespaceBusy", "PreviewsBusy", "Nod
 BUILD_WAITING, BUILD_BLOCKING = "BuildWaiting", "BuildBlocking"  # the problems that such a wait causes
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers
 SECRET_ID = r"\A[A-Za-z0-9_.][A-Za-z0-9_.-]{0,127}\Z"
+COMMIT_ARG = "SOURCE_COMMIT"  # as on Docker Hub
 DOCKERFILE_NAMES = ("Dockerfile", "Containerfile", "dockerfile")
 IGNORE_FILE_NAMES = (".containerignore", ".dockerignore")
 DEFAULT_SHELL = ("/bin/sh", "-c")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -114,6 +115,9 @@ class _ImageBuild:
         previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or choose_architecture(self._nodes, previous)
         self._dockerfile = read_dockerfile(request, self._context, self._architecture)
+        if args := self._dockerfile.commit_args(request.commit):
+            self._request = dataclasses.replace(request, args={**request.args, **args})
+            self._dockerfile = read_dockerfile(self._request, self._context, self._architecture)
         output.print_warnings(self._context.warnings())
 
     def preview(self) -> BuiltImage:

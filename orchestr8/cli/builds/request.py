@@ -11,7 +11,10 @@ from orchestr8.api.images.builds import ImageHealthCheck
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildRequest:
-    """A directory to build. ``dockerfile`` is relative to it. ``no_cache`` also pulls the base images again."""
+    """A directory to build. ``dockerfile`` is relative to it. ``no_cache`` also pulls the base images again.
+
+    ``commit`` is the ID of the directory's commit, for a Dockerfile that asks for it.
+    """
 
     name: str
     directory: Path
@@ -22,6 +25,7 @@ class BuildRequest:
     architecture: str = ""
     local: bool = False
     no_cache: bool = False
+    commit: str = ""
 
 
 @dataclass(frozen=True, slots=True)

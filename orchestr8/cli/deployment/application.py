@@ -29,16 +29,15 @@ from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid
 from orchestr8.manifests.app_release import (
     PORT_HINT,
     ReleaseRequest,
-    deployment_in,
     plan_warnings,
     port_problem,
     release_objects,
 )
 from orchestr8.manifests.application import APPLICATION_LABEL, Application, Document, check_application
 from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
+from orchestr8.manifests.application_hosts import HostChange, main_host
 from orchestr8.manifests.application_update import (
     CLAIM,
-    ingress_hosts,
     object_names,
 )
 from orchestr8.manifests.application_variables import new_secrets
@@ -78,9 +77,9 @@ def deploy_application(
     }
     app = with_remembered_env_files(app, own.get("Deployment"), source.directory if source else None)
     _check_options(replace(app, image=unbuilt.image, port=app.port or _ANY_PORT))
-    hosts = ingress_hosts(own.get("Ingress"))
-    if site := HttpsSite(cluster, app.host or hosts[0]) if app.host or hosts else None:
-        site.check(app.name)
+    hosts = HostChange.of(app)
+    for host in filter(None, dict.fromkeys((main_host(hosts, own.get("Ingress")), *hosts.served))):
+        HttpsSite(cluster, host).check(app.name)
     creates_claim = app.volume is not None and CLAIM not in live
     earlier = choose_data(cluster, names[CLAIM], deleted_data, dry_run=sender.is_dry) if creates_claim else None
     if CLAIM in live:
@@ -135,7 +134,7 @@ def _preview(
         shown = {key: value for key, value in secret.items() if key != "data"}
         sender.show(reference(cluster, "Secret", secret["metadata"]["name"]), shown, "created")
     objects = write_objects(cluster, sender, names, lambda current: _plan(request, current, facts))
-    output.print_warnings(plan_warnings(request, deployment_in(objects), live, facts))
+    output.print_warnings(plan_warnings(request, objects, live, facts))
 
 
 def _show_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, str]) -> None:

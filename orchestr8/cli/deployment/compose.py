@@ -18,8 +18,9 @@ from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data,
 from orchestr8.cli.deployment.origin import directory_origin
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.services import ServiceMonitor, image_checks
-from orchestr8.cli.deployment.site import HttpsSite
+from orchestr8.cli.deployment.site import HttpsSite, wait_for_sites
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
+from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_imported import ImportedImages
@@ -33,8 +34,9 @@ from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project, load_files, read_local
 from orchestr8.compose.storage import BindSources
 from orchestr8.manifests.application import ApplicationOrigin
+from orchestr8.manifests.application_hosts import HostChange, host_warnings, ingress_hosts, main_host
 from orchestr8.manifests.application_origin import check_same_origin, record_origin, recorded_origin
-from orchestr8.manifests.application_update import check_not_deleted, ingress_hosts
+from orchestr8.manifests.application_update import check_not_deleted
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +44,7 @@ class ProjectOptions:
     """The flags of `deploy` that apply to a Compose file."""
 
     name: str | None
-    host: str | None
+    host: HostChange
     service: str | None
     port: int | None
     local: bool
@@ -64,9 +66,11 @@ def deploy_project(
     origin = directory_origin(written.directory)
     _check_origin(objects, written, options, origin)
     frontend, project = _choose_frontend(cluster, written, options), written
-    site = HttpsSite(cluster, frontend.host) if frontend else None
-    if frontend and site:
+    others = [each for each in options.host.served if frontend and each != frontend.host]
+    sites = [HttpsSite(cluster, each) for each in (*others, frontend.host)] if frontend else []
+    for site in sites:
         site.check(names["Ingress"])
+    if frontend:
         project = frontends.without_proxy_ports(written, frontend)
     if sender.has_format:  # otherwise the next steps report the namespace
         ensure_namespace(cluster, sender)
@@ -80,9 +84,13 @@ def deploy_project(
     checks = image_checks(objects, written, frontend, images)
     monitor = ServiceMonitor(objects, written, checks)
     conversion, adjust = convert(project, sources), partial(_adjust, written, frontend, origin, checks)
-    plan = partial(frontends.frontend_objects, written, conversion, frontend, cluster.namespace) if frontend else None
+    plan = frontend and partial(
+        frontends.frontend_objects, written, conversion, frontend, cluster.namespace, options.host
+    )
     if plan:
-        plan(read_objects(cluster, names))  # refuses names that are in use before any service changes
+        live = read_objects(cluster, names)
+        planned = plan(live)  # refuses names that are in use before any service changes
+        print_warnings(host_warnings(options.host, live.get("Ingress"), planned))
     if sender.has_format:
         adjust(conversion)
         for each in conversion.objects:
@@ -111,13 +119,13 @@ def deploy_project(
             imported.forget_outdated()
             with up.explaining_interruption():
                 monitor.wait_until_stable(up.deadline)
-    if plan and site and frontend:
+    if plan and frontend:
         write_objects(cluster, sender, names, plan)
         if not sender.is_dry:
-            site.enable_ingress()
+            sites[0].enable_ingress()
             with keeping_stdout_for_objects(sender), up.explaining_interruption():
                 has_check = frontend.service in checks or bool(probes(written.services[frontend.service]))
-                site.wait_until_served(names["Ingress"], up.deadline, allows_errors=has_check)
+                wait_for_sites(sites, names["Ingress"], up.deadline, allows_errors=has_check)
 
 
 def _load_project(directory: Path | None, options: ProjectOptions) -> Project:
@@ -140,7 +148,7 @@ def _check_origin(
         return
     earlier = next(filter(None, map(recorded_origin, objects.of_kinds(*WORKLOADS))), None)
     ingress = read_objects(objects.cluster, {"Ingress": frontends.object_names(project)["Ingress"]}).get("Ingress")
-    check_same_origin(project.name, origin, options.host or "", earlier, ingress_hosts(ingress))
+    check_same_origin(project.name, origin, options.host.main, earlier, ingress_hosts(ingress))
 
 
 def _adjust(
@@ -169,12 +177,12 @@ def _choose_frontend(cluster: Cluster, project: Project, options: ProjectOptions
     live = read_objects(cluster, frontends.object_names(project))
     own = {kind: each for kind, each in live.items() if frontends.belongs_to(project, each)}
     builds = any("build" in each for each in project.services.values())
-    if options.host and not (own or builds or options.service) and (project.directory / "Dockerfile").is_file():
+    if options.host.main and not (own or builds or options.service) and (project.directory / "Dockerfile").is_file():
         # Such a Compose file often holds only a database for development, which must not get the host name.
         raise click.UsageError(
             "the Compose file does not build the Dockerfile: add --dockerfile Dockerfile or --service"
         )
-    if host := options.host or next(iter(ingress_hosts(own.get("Ingress"))), ""):
+    if host := main_host(options.host, own.get("Ingress")):
         return frontends.choose_frontend(project, host, options.service or "", options.port, own.get("Service"))
     if options.service or options.port:
         raise click.UsageError("with a Compose file, --service and --port require --host")

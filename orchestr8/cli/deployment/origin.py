@@ -6,13 +6,13 @@ import contextlib
 from pathlib import Path
 
 from orchestr8.manifests.application import ApplicationOrigin
-from orchestr8.manifests.application_origin import repository_name
+from orchestr8.manifests.application_origin import dockerfile_name, repository_name
 from orchestr8.util.programs import run_program
 
 _GIT_SECONDS = 10.0
 
 
-def directory_origin(directory: Path) -> ApplicationOrigin:
+def directory_origin(directory: Path, dockerfile: str | None = None) -> ApplicationOrigin:
     """Return the directory's path and, in a git checkout, a name that other checkouts share."""
     repository = ""
     with contextlib.suppress(OSError):  # git is missing, or this is not a clone
@@ -22,4 +22,12 @@ def directory_origin(directory: Path) -> ApplicationOrigin:
         )
         repository = repository_name(remote, path)
     printable = str(directory.resolve()).encode(errors="replace").decode()
-    return ApplicationOrigin(directory=printable, repository=repository)
+    return ApplicationOrigin(directory=printable, repository=repository, dockerfile=dockerfile_name(dockerfile))
+
+
+def commit_id(directory: Path) -> str:
+    """Return the ID of the commit that is checked out, or ""."""
+    with contextlib.suppress(OSError):
+        command = ["git", "-C", str(directory), "rev-parse", "--verify", "HEAD"]
+        return run_program(command, seconds=_GIT_SECONDS).check().text.strip()
+    return ""

@@ -6,7 +6,7 @@ import contextlib
 import http.client
 import socket
 import ssl
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import compress, starmap
 from urllib.parse import quote, urlsplit
@@ -73,10 +73,10 @@ class HttpsSite:
             raise Failure(site_check.ingress_is_disabled().message, exit_code=DENIED) from None
 
     def wait_until_served(self, ingress: str, deadline: float, *, allows_errors: bool = True) -> None:
-        """Wait until the application responds through every proxy, and print its URL. Raises Failure.
+        wait_for_sites([self], ingress, deadline, allows_errors=allows_errors)
 
-        With ``allows_errors``, a server error from the application is only a warning.
-        """
+    def wait(self, ingress: str, deadline: float, *, allows_errors: bool) -> Document:
+        """Return the report once the application responds through every proxy. Raises Failure."""
         previous, since = None, 0.0
         with output.ProgressLine() as progress:
             while obstacle := self._find_obstacle(report := self.report(), ingress) or (
@@ -91,7 +91,9 @@ class HttpsSite:
                     raise Failure(message, hint, TIMED_OUT if now >= deadline else FAILED)
                 progress.update(obstacle.text)
                 self._cluster.clock.sleep(_POLL_SECONDS)
-        output.print_warnings(report["problems"][ingress])
+        return report
+
+    def print_summary(self, report: Document) -> None:
         output.print_warnings(filter(None, [site_check.server_error(report, self._results)]))
         _warn_about_unreachable(self._unreachable)
         echo(site_summary(report, self.host, self._cluster.namespace, is_new=self._is_new))
@@ -130,6 +132,18 @@ class HttpsSite:
             return site_check.certificate_failures(events, self.host)
         except Forbidden:
             return []
+
+
+def wait_for_sites(sites: Sequence[HttpsSite], ingress: str, deadline: float, *, allows_errors: bool = True) -> None:
+    """Wait for the host names of one Ingress, and print their URLs. Raises Failure.
+
+    With ``allows_errors``, a server error from the application is only a warning.
+    """
+    reports = [each.wait(ingress, deadline, allows_errors=allows_errors) for each in sites]
+    for report in reports[-1:]:  # the earlier ones may still miss the certificates of the later names
+        output.print_warnings(report["problems"][ingress])
+    for site, report in zip(sites, reports, strict=True):
+        site.print_summary(report)
 
 
 def site_summary(report: Document, host: str, namespace: str, *, is_new: bool) -> str:

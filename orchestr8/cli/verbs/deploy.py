@@ -21,7 +21,8 @@ from orchestr8.cli.deployment.application import deploy_application
 from orchestr8.cli.deployment.branch import follow_branch, is_git_url, parse_secret_keys
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.deployment.env_files import with_env_files
-from orchestr8.cli.deployment.origin import directory_origin
+from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
+from orchestr8.cli.deployment.origin import commit_id, directory_origin
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import container_name_for
@@ -58,6 +59,7 @@ class _DirectoryOrUrl(click.Path):
 Examples:
   orchestr8 deploy . --host shop.example.org  # Build it and serve HTTPS
   orchestr8 deploy .                          # Roll out a new version
+  orchestr8 deploy . --host example.org --redirect www.example.org
   orchestr8 deploy . --env-file .env --volume /data:10Gi
   orchestr8 deploy . --release-command 'python manage.py migrate'
   orchestr8 deploy . --dry-run -o yaml        # Only print the objects
@@ -66,7 +68,10 @@ Examples:
 """
 )
 @click.argument("location", required=False, metavar="[DIR | URL]", type=_DirectoryOrUrl(True, file_okay=False))
-@click.option("--host", metavar="HOSTNAME", help="Serve the application over HTTPS under this host name.")
+@click.option(
+    "--host", multiple=True, metavar="HOSTNAME", help="Serve HTTPS under this host name; HOSTNAME- removes it."
+)
+@redirect_option
 @click.option("--name", metavar="NAME", help="Application name; default: the directory or image name.")
 @click.option("--port", type=click.IntRange(1, 65535), metavar="PORT", help="Container port; default: from EXPOSE.")
 @click.option(
@@ -119,7 +124,12 @@ Examples:
 @click.option("--path", metavar="SUBDIR", help="With a URL, the directory to build; default: the root.")
 @click.option("--secret", metavar="SECRET", help="With a URL, the Secret with git credentials, as for `source add`.")
 @click.option("--every", metavar="TIME", help="With a URL, the polling interval; default: 1m.")
-@click.option("--previews", metavar="PATTERN", help="With a URL, run each matching branch in a copy of the namespace.")
+@click.option(
+    "--previews",
+    multiple=True,
+    metavar="PATTERN",
+    help="With a URL, run each matching branch in a copy of the namespace.",
+)
 @click.option(
     "--max-previews",
     type=click.IntRange(1, PREVIEWS_MAX),
@@ -147,6 +157,7 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
     may_be_empty = ("release_command", *(_REMOVABLE_FROM_BRANCH if url else ()))
     for name in (name for name, value in options.items() if value == "" and name not in may_be_empty):
         raise click.UsageError(f"{_flag(name)} must not be empty")
+    options["host"] = parse_hosts(options["host"], options["redirect"])
     if url:
         _deploy_branch(cluster, sender, url, options, wait_seconds)
         return
@@ -169,7 +180,7 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
     default_name = object_name(
         Path(os.path.normpath(directory.absolute())).name if directory else container_name_for(image)
     )
-    origin = directory_origin(directory) if directory else _image_origin(image)
+    origin = directory_origin(directory, options["dockerfile"]) if directory else _image_origin(image)
     request = _release_request(cluster, default_name, origin, options, wait_seconds)
     source = _build_request(request.application.name, directory, options) if directory else None
     request = replace(request, change_cause=describe_commit(directory) if directory else "")
@@ -200,7 +211,10 @@ def _deploy_branch(
     request = replace(request, application=replace(request.application, env_file_paths=()))
 
     def release(cluster: Cluster, request: ReleaseRequest) -> None:
-        chosen = {name: options[name] for name in ("no_cache", "previews", "max_previews")}
+        chosen = {name: options[name] for name in ("no_cache", "max_previews")}
+        if options["previews"]:
+            first, *others = [*filter(None, options["previews"])] or [""]
+            chosen |= {"previews": first, "other_previews": tuple(others)}
         follow_branch(cluster, FollowRequest(location=location, release=request, build=build, **chosen))
 
     deploy_application(cluster, sender, request, None, options["deleted_data"], release)
@@ -214,7 +228,10 @@ def _release_request(
         namespace=cluster.namespace,
         image=options["image"] or "",
         port=options["port"],
-        host=options["host"] or "",
+        host=options["host"].main,
+        other_hosts=options["host"].added,
+        redirected_hosts=options["host"].redirected,
+        removed_hosts=options["host"].removed,
         env=_parse_variables(options, "env"),
         env_secrets=options["env_from"],
         databases=database_variables(cluster, options["database"]),
@@ -248,6 +265,7 @@ def _build_request(name: str, directory: Path, options: dict[str, Any]) -> Build
         target=options["target"] or "",
         local=options["local"],
         no_cache=options["no_cache"],
+        commit=commit_id(directory),
     )
 
 

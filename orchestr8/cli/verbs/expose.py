@@ -8,9 +8,11 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
-from orchestr8.cli.deployment.site import HttpsSite
-from orchestr8.cli.deployment.writing import write_objects
+from orchestr8.cli.deployment.site import HttpsSite, wait_for_sites
+from orchestr8.cli.deployment.writing import read_objects, write_objects
+from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
 from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
@@ -19,7 +21,7 @@ from orchestr8.cli.options import parse_map
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.manifests.application import APPLICATION_LABEL, USE_CLUSTER_CA, https_ingress
-from orchestr8.manifests.application_update import updated_ingress
+from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host, updated_ingress
 
 Document = dict[str, Any]
 Port = tuple[int, str]  # number and protocol
@@ -36,7 +38,10 @@ Examples:
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND NAME | KIND/NAME", shell_complete=complete_names())
-@click.option("--host", metavar="HOSTNAME", help="Also create an Ingress with a certificate for this host name.")
+@click.option(
+    "--host", multiple=True, metavar="HOSTNAME", help="Also serve HTTPS under this name; HOSTNAME- removes it."
+)
+@redirect_option
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait with --host.")
 @click.option("--port", "number", metavar="PORT", help="Port of the Service; default: the containers' ports.")
 @click.option("--target-port", metavar="PORT", help="Pod port, by number or name; default: the Service's port.")
@@ -69,32 +74,32 @@ def expose(
     sender: ChangeSender,
     save_config: bool,
     overrides: str | None,
-    host: str | None,
+    host: tuple[str, ...],
+    redirect: tuple[str, ...],
     timeout: str,
     **options: Any,
 ) -> None:
     """Create a Service for a workload or pod.
 
     With --host, also create an Ingress, wait until it serves HTTPS, and print the URL. An existing Service for the same
-    pods is reused.
+    pods is reused, and its earlier host names are kept.
     """
     selected = selection.objects(cluster, what)
     if len(selected) != 1:
         raise BadRequest("specify exactly one object to expose")
-    if host is not None:
-        _expose_host(
-            cluster, sender, selected[0][1], HttpsSite(cluster, host), duration_seconds(timeout), overrides, options
-        )
+    if any(hosts := parse_hosts(host, redirect)):
+        added = hosts._replace(main="", added=tuple(filter(None, (hosts.main, *hosts.added))))
+        _expose_hosts(cluster, sender, selected[0][1], added, duration_seconds(timeout), overrides, options)
         return
     service = service_for(selected[0][1], **options)
     create_object(cluster, sender, with_overrides(service, overrides), "exposed", is_applied=save_config)
 
 
-def _expose_host(
+def _expose_hosts(
     cluster: Cluster,
     sender: ChangeSender,
     target: Document,
-    site: HttpsSite,
+    hosts: HostChange,
     wait_seconds: float,
     overrides: str | None,
     options: dict[str, Any],
@@ -108,14 +113,18 @@ def _expose_host(
         else:
             service = with_overrides(service_for(target, **options), overrides)
             service["metadata"]["namespace"] = cluster.namespace
-        return [service, _ingress_for(service, site.host, options["number"], live.get("Ingress"))]
+        return [service, _ingress_for(service, hosts, options["number"], live.get("Ingress"))]
 
-    site.check(name)
-    write_objects(cluster, sender, dict.fromkeys(("Service", "Ingress"), name), plan)
-    if not sender.is_dry:
-        site.enable_ingress()
+    sites = [HttpsSite(cluster, each) for each in hosts.served]
+    for site in sites:
+        site.check(name)
+    before = read_objects(cluster, {"Ingress": name}).get("Ingress")
+    written = write_objects(cluster, sender, dict.fromkeys(("Service", "Ingress"), name), plan)
+    print_warnings(host_warnings(hosts, before, written))
+    if sites and not sender.is_dry:
+        sites[0].enable_ingress()
         with keeping_stdout_for_objects(sender):
-            site.wait_until_served(name, cluster.clock.monotonic_seconds() + wait_seconds)
+            wait_for_sites(sites, name, cluster.clock.monotonic_seconds() + wait_seconds)
 
 
 def _check_reusable(service: Document, target: Document, overrides: str | None, options: dict[str, Any]) -> None:
@@ -136,7 +145,7 @@ def _check_reusable(service: Document, target: Document, overrides: str | None, 
             raise Conflict(f"Service {name} already exists with other settings: omit them, or choose another --name")
 
 
-def _ingress_for(service: Document, host: str, number: str | None, live: Document | None) -> Document:
+def _ingress_for(service: Document, hosts: HostChange, number: str | None, live: Document | None) -> Document:
     metadata, name = service["metadata"], service["metadata"]["name"]
     ports = [each for each in service["spec"].get("ports", ()) if each.get("protocol", "TCP") == "TCP"]
     chosen = [each for each in ports if number in (None, str(each["port"]))]
@@ -146,13 +155,13 @@ def _ingress_for(service: Document, host: str, number: str | None, live: Documen
     port = chosen[0].get("name") or chosen[0]["port"]
     # Other labels could make Helm or Compose treat the Ingress as theirs.
     labels = {key: value for key, value in metadata.get("labels", {}).items() if key == APPLICATION_LABEL}
-    ingress = https_ingress(name, metadata["namespace"], host, port, labels)
-    if live is None:
-        return ingress
-    is_generated = USE_CLUSTER_CA in live["metadata"].get("annotations", {})
-    if not is_generated or (live["spec"].get("rules") or [{}])[0].get("http") != ingress["spec"]["rules"][0]["http"]:
-        raise Conflict(f"Ingress {name} already exists with other settings: edit it, or choose another --name")
-    return updated_ingress(ingress, live)
+    ingress = https_ingress(name, metadata["namespace"], main_host(hosts, live), port, labels)
+    if live is not None:
+        is_generated = USE_CLUSTER_CA in live["metadata"].get("annotations", {})
+        paths = (live["spec"].get("rules") or [{}])[0].get("http")
+        if not is_generated or paths != ingress["spec"]["rules"][0]["http"]:
+            raise Conflict(f"Ingress {name} already exists with other settings: edit it, or choose another --name")
+    return updated_ingress(ingress, live, hosts)
 
 
 def service_for(

@@ -7,10 +7,13 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from orchestr8.api.encoding import codec
+from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import FAILED
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.manifests.application import ApplicationOrigin
-from orchestr8.manifests.application_origin import repository_name
+from orchestr8.manifests.application_hosts import ingress_hosts
+from orchestr8.manifests.application_origin import check_same_origin, dockerfile_name, repository_name
 from orchestr8.manifests.git_release import FollowRequest, GitLocation, with_earlier_options, with_earlier_values
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.own_routes import Call
@@ -20,6 +23,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.sources.route import store_source
+from orchestr8.store.view import View
 
 _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
 
@@ -41,12 +45,15 @@ async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -
                 f"Choose another name with --name, or pass --name {app.name} if it is the same application"
             )
         if followed is not None:
-            options = _with_earlier(request, reveal(view, followed.options, FollowRequest), followed)
+            earlier = reveal(view, followed.options, FollowRequest)
+            options = _with_earlier(request, earlier, followed)
+            _check_same_dockerfile(view, request, options, earlier)
+        for pattern in options.preview_patterns:
+            record.check_branch_pattern(pattern)
         if options.previews:
-            record.check_branch_pattern(options.previews)
             check_may_clone(view, call.identity, app.namespace, action="--previews")
         spec = record.checked(app.name, _spec_of(options.location))
-        origin = ApplicationOrigin(repository=repository_name(spec.url, spec.path))
+        origin = _origin(options)
         release = replace(options.release, application=replace(options.release.application, origin=origin))
         concealed = conceal(view, replace(options, release=release), deps.names.uid())
         if len(concealed) > _OPTIONS_BYTES:
@@ -58,6 +65,20 @@ async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -
         )
 
     return await store_source(deps, call, app.namespace, app.name, describe)
+
+
+def _origin(request: FollowRequest) -> ApplicationOrigin:
+    repository = repository_name(request.location.url, (request.location.path or "").strip("/"))
+    return ApplicationOrigin(repository=repository, dockerfile=dockerfile_name(request.build.dockerfile))
+
+
+def _check_same_dockerfile(view: View, request: FollowRequest, options: FollowRequest, earlier: FollowRequest) -> None:
+    """Refuse a second application of the repository before it takes over the source."""
+    app = request.release.application
+    if app.is_name_implied and (ingress := view.get(Ingress, app.namespace, app.name)) is not None:
+        check_same_origin(
+            app.name, _origin(options), app.host, _origin(earlier), ingress_hosts(codec.to_builtins(ingress))
+        )
 
 
 def _is_same_directory(location: GitLocation, spec: SourceSpec) -> bool:
@@ -77,6 +98,7 @@ def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: Foll
         request,
         location=with_earlier_values(request.location, earlier.location),
         previews=earlier.previews if request.previews is None else request.previews,
+        other_previews=earlier.other_previews if request.previews is None else request.other_previews,
         max_previews=request.max_previews or earlier.max_previews,
         build=with_earlier_values(request.build, earlier.build),
         release=with_earlier_options(request.release, earlier.release) if is_pending else request.release,

@@ -25,10 +25,11 @@ from orchestr8.manifests.app_release import (
     release_command_of,
     release_objects,
 )
-from orchestr8.manifests.application import APPLICATION_LABEL, Document, normalize_host
+from orchestr8.manifests.application import APPLICATION_LABEL, Document
 from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
 from orchestr8.manifests.application_followers import updated_follower
-from orchestr8.manifests.application_update import ingress_hosts, main_container, object_names, writable_volumes
+from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, main_host
+from orchestr8.manifests.application_update import main_container, object_names, writable_volumes
 from orchestr8.manifests.application_variables import new_secrets
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases import command, followers, rollout
@@ -38,7 +39,7 @@ from orchestr8.master.app_releases.facts import find_image_facts, read_facts, wa
 from orchestr8.master.app_releases.last_served import has_served, with_last_served_version
 from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
 from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
-from orchestr8.master.app_releases.site import ReleaseSite
+from orchestr8.master.app_releases.site import ReleaseSite, enable_ingress
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.app_releases.undo import describe_lost_options
 from orchestr8.master.ingress.outages import end_outage
@@ -54,7 +55,7 @@ class _Release:
         self._session = session = ReleaseSession(run)
         self._run, self._request, self._name = run, session.request, session.name
         self._names = object_names(session.name, session.request.application.volume)
-        self._site: ReleaseSite | None = None
+        self._sites: dict[str, ReleaseSite] = {}  # the main name, and the others that the request has
         self._host = ""
         self._image_facts: ImageFacts | None = None
         self._random = run.deps.names.random_bytes(32).hex()
@@ -96,20 +97,28 @@ class _Release:
             raise
         state = self._state
         await self._run.succeed(
-            ReleaseResult(image=state.image, host=self._host, site=state.site, is_new_site=state.is_new_site)
+            ReleaseResult(
+                image=state.image,
+                host=self._host,
+                site=state.site,
+                is_new_site=state.is_new_site,
+                added_sites=state.added_sites,
+            )
         )
 
     async def _prepare_site(self) -> bool:
         """Enable Ingress first, so that the proxies start during the build. Return whether the host name is new."""
         ingress = await self._session.find("Ingress", self._name)
         is_own = ingress is not None and ingress["metadata"].get("labels", {}).get(APPLICATION_LABEL) == self._name
-        self._host = normalize_host(self._request.application.host) or next(
-            iter(ingress_hosts(ingress if is_own else None)), ""
-        )
+        change = HostChange.of(self._request.application)
+        self._host = main_host(change, ingress if is_own else None)
         if not self._host:
             return False
-        self._site = ReleaseSite(self._session, self._host)
-        return not (await self._site.prepare())["issuer"]
+        self._sites = {host: ReleaseSite(self._session, host) for host in (*change.served, self._host)}
+        reports = {host: await site.check() for host, site in self._sites.items()}
+        if not reports[self._host]["enabled"]:
+            await enable_ingress(self._session)
+        return not reports[self._host]["issuer"]
 
     async def _begin(self, is_new_site: bool) -> None:
         """Build the image, validate the plan, and commit."""
@@ -149,7 +158,7 @@ class _Release:
         )
         if runs_command and not stops_pods:  # otherwise the old pod still counts against the quota
             await command.start_command(session, deployment, dry_run=True)
-        session.warn(*plan_warnings(self._request, deployment, live, await self._read_facts(before)))
+        session.warn(*plan_warnings(self._request, checked, live, await self._read_facts(before)))
         if changes_pods:
             running = self._stored_deployment() if recreates else None
             nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
@@ -238,14 +247,18 @@ class _Release:
             await rollout.wait_for_service_rules(session)
         containers = deployment.spec.template.spec.containers
         container = next((each for each in containers if each.name == name), containers[0])
-        if self._site is None:
+        if not self._host:
             text = "It has no Service. If it listens on a port, add --port."
             if container.ports:
                 address = f"{name}.{session.namespace}:{container.ports[0].container_port}"
                 text = f"Pods can reach it at {address}. To serve HTTPS, add --host."
             self._run.print(RESULT, text)
             return
-        report, server_error = await self._site.wait_until_served()
+        # A name that was served before must not fail the release, as its DNS record may have moved elsewhere.
+        known = (self._host, *ingress_hosts(state.find_previous("Ingress", name)))
+        added = {host: (await site.wait_until_served())[0] for host, site in self._sites.items() if host not in known}
+        report, server_error = await self._sites[self._host].wait_until_served()
+        session.warn(*report["problems"][name])
         probe = container.readiness_probe
         if server_error and state.changes_pods and (probe is None or probe.tcp_socket is not None):
             hint = "fix the application, or name a page that shows its health with --health-path"
@@ -253,7 +266,7 @@ class _Release:
         session.warn(*filter(None, [server_error]))
         if not server_error:
             await end_outage(session.deps, session.namespace, self._host)
-        self._state = replace(state, site=report)
+        self._state = replace(state, site=report, added_sites=added)
 
     async def _update_followers(self) -> None:
         """Make sure that the followers have the new version. A controller may have updated them already."""

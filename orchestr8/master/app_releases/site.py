@@ -28,25 +28,27 @@ _POLL_SECONDS = 0.1
 _SERVER_ERROR_SECONDS = 3.0  # an old pod may still receive a request, and an application may be warming up
 
 
+async def enable_ingress(session: ReleaseSession) -> None:
+    target = session.target("ClusterSettings", "cluster")
+    try:
+        await session.client.request("PATCH", target, site_check.ENABLE_INGRESS, MERGE_PATCH)
+    except RequestRejected as error:
+        raise (site_check.ingress_is_disabled() if error.status == 403 else error) from None
+    session.run.print(NOTE, site_check.INGRESS_ENABLED)
+
+
 class ReleaseSite:
-    """The host name of the application, whose Ingress has the application's name."""
+    """A host name of the application, whose Ingress has the application's name."""
 
     def __init__(self, session: ReleaseSession, host: str) -> None:
         self._session, self._host, self._ingress = session, host, session.name
         self._old_failures: list[Document] = []
 
-    async def prepare(self) -> Document:
-        """Check that the host name is free, and enable Ingress. Return the host's report."""
-        session, report = self._session, await self._report()
+    async def check(self) -> Document:
+        """Check that the host name is free, and return its report."""
+        report = await self._report()
         site_check.check_host_is_free(report, self._host, self._ingress)
         self._old_failures = await self._certificate_failures()
-        if not report["enabled"]:
-            target = session.target("ClusterSettings", "cluster")
-            try:
-                await session.client.request("PATCH", target, site_check.ENABLE_INGRESS, MERGE_PATCH)
-            except RequestRejected as error:
-                raise (site_check.ingress_is_disabled() if error.status == 403 else error) from None
-            session.run.print(NOTE, site_check.INGRESS_ENABLED)
         return report
 
     async def wait_until_served(self) -> tuple[Document, str]:
@@ -67,7 +69,6 @@ class ReleaseSite:
             hint = obstacle.hint or f"orchestr8 why ingress/{self._ingress} -n {session.namespace}"
             reason = TIMED_OUT if session.is_overdue else WORK_FAILED
             raise OperationFailed(f"{report['url']} is not served: {obstacle.text}", hint, reason)
-        session.warn(*report["problems"][self._ingress])
         if unreachable := sorted(node for node, result in results.items() if result == site_check.UNREACHABLE):
             session.warn(f"the leader cannot reach {', '.join(unreachable)}, so the site was not tested there")
         return report, error

@@ -48,6 +48,7 @@ class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
     has_restore_point: bool = False
     template: Document | None = None
     site: Document | None = None
+    added_sites: dict[str, Document] = {}
 
     def find_previous(self, kind: str, name: str) -> Document | None:
         return next((each for each in self.previous if (each["kind"], each["metadata"]["name"]) == (kind, name)), None)

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import BACKUP, WARNING
+from orchestr8.api.operation import BACKUP, NOTE, WARNING
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
@@ -79,6 +79,8 @@ async def perform_clone(run: OperationRun) -> None:
             raise OperationFailed(f"namespace {session.source} has no Ingress with a host name", "omit --host")
         check_volumes(session, claims)
         run.print(WARNING, *plan.notes, *_uncopied_kinds(session))
+        if plan.variables:
+            run.print(NOTE, f"These variables get the copy's host name: {', '.join(plan.variables)}")
         await run.commit(_State(), lambda view: None)
     await _create_namespace(session, options)
     await session.create(clone.isolation_policy())

@@ -6,7 +6,7 @@ The source only asks the server for the branch's commit. The release fetches it 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 import trio
@@ -100,12 +100,12 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
 
 
 async def record_branches(
-    deps: FeatureDeps, source: Source, list_branches: Callable[[str], Awaitable[dict[str, str]]]
+    deps: FeatureDeps, source: Source, list_branches: Callable[[Sequence[str]], Awaitable[dict[str, str]]]
 ) -> None:
     """Record which branches get a preview. Raises SourceFailure, which changes nothing, if the server fails."""
     assert source.application is not None
     options = reveal(deps.store.view(), source.application.options, FollowRequest)
-    found = await list_branches(options.previews) if options.previews else {}
+    found = await list_branches(options.preview_patterns) if options.previews else {}
 
     def write(view: View) -> TransactionStep | None:
         current = record.read(view, source.key)

@@ -12,7 +12,7 @@ import contextlib
 import re
 import shlex
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -104,18 +104,20 @@ async def newest_object_id(spec: SourceSpec, secret: Mapping[str, bytes], guard:
 
 
 async def matching_branches(
-    spec: SourceSpec, secret: Mapping[str, bytes], guard: AddressGuard | None, pattern: str
+    spec: SourceSpec, secret: Mapping[str, bytes], guard: AddressGuard | None, patterns: Sequence[str]
 ) -> dict[str, str]:
-    """Return the commit of each branch that matches, except the followed one. Raises SourceFailure."""
+    """Return the commit of each branch that matches a pattern, except the followed one. Raises SourceFailure."""
     async with _workspace(spec, guard) as directory, _fetching(directory, spec, secret, guard) as git:
-        listed = await git("ls-remote", "--symref", "--", spec.url, "HEAD", f"refs/heads/{pattern}")
+        listed = await git(
+            "ls-remote", "--symref", "--", spec.url, "HEAD", *(f"refs/heads/{each}" for each in patterns)
+        )
     text = listed.decode(errors="replace")
     followed = [spec.branch] if spec.branch else re.findall(r"^ref: refs/heads/(.+)\tHEAD$", text, re.MULTILINE)
     heads = re.findall(r"^([0-9a-f]{40,64})\trefs/heads/(.+)$", text, re.MULTILINE)
     return {
         name: commit
         for commit, name in heads
-        if len(name) <= _NAME_CHARS and name not in followed and matches_wildcard(name, pattern)
+        if len(name) <= _NAME_CHARS and name not in followed and any(matches_wildcard(name, each) for each in patterns)
     }
 
 

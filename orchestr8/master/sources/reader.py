@@ -71,10 +71,10 @@ class SourceReader:
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
         return await git.newest_object_id(spec, await self._secret(spec.secret), guard)
 
-    async def matching_branches(self, pattern: str) -> dict[str, str]:
+    async def matching_branches(self, patterns: Sequence[str]) -> dict[str, str]:
         """Return the commits of the other branches that match. Raises SourceFailure."""
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-        return await git.matching_branches(spec, await self._secret(spec.secret), guard, pattern)
+        return await git.matching_branches(spec, await self._secret(spec.secret), guard, patterns)
 
     async def newest_keys(self) -> set[Key]:
         """Return the objects that the newest commit defines and the owner may apply. Raises SourceFailure."""

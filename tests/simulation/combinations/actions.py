@@ -18,7 +18,10 @@ import trio
 
 from orchestr8.api import operation as operations
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
+from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.manifests.application_hosts import ingress_hosts
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.owner import NAMESPACE, Discard, Owner
 from tests.simulation.combinations.programs import BUG, DATABASE, Version
@@ -122,6 +125,23 @@ async def push(owner: Owner, change: str) -> None:
             line = f"rollout follow {release.name}"
             result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
             _check_undo(owner, "shop", result.output)
+
+
+@action(("deploy", "expose"))
+async def add_host(owner: Owner, command: str) -> None:
+    """Give the shop another host name. Its client notices if the first one is lost."""
+    owner.world.happened["host names"] += 1
+    host = f"www{owner.world.happened['host names']}.{owner.site('shop').host}"
+
+    def is_served() -> bool:
+        return host in ingress_hosts(codec.to_builtins(owner.cluster.view.get(Ingress, NAMESPACE, "shop")))
+
+    if command == "expose":
+        await owner.expect(f"expose deploy/shop --host {host}", is_served)
+        return
+    with _releasing(owner, "shop", "good") as version:
+        line = f"deploy --image {owner.images.publish(version)} --name shop --host {owner.site('shop').host}"
+        await owner.expect(f"{line} --host {host}", is_served, operations.RELEASE)
 
 
 @action(APPS, follows=("deploy",))

@@ -8,7 +8,8 @@ import pytest
 
 from orchestr8.errors import Conflict, Invalid
 from orchestr8.manifests.application import Application, ApplicationVolume
-from orchestr8.manifests.application_update import CLAIM, desired_objects, ingress_hosts, main_container
+from orchestr8.manifests.application_hosts import ingress_hosts
+from orchestr8.manifests.application_update import CLAIM, desired_objects, main_container
 
 DATA = ApplicationVolume(path="/data")
 

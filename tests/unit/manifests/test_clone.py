@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import base64
+import json
+
 import pytest
+from msgspec.structs import replace
 
 from orchestr8.errors import BadRequest
 from orchestr8.manifests.application import https_ingress
+from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, redirected_hosts, updated_ingress
 from orchestr8.manifests.clone import SKIP, CloneOptions, build_policy, copy_namespace, plan_clone
 
 OPTIONS = CloneOptions(source="shop", copy="test", host="test.org", own_classes=frozenset({"disk", "local"}))
@@ -117,3 +122,48 @@ def test_every_host_name_is_replaced():
     assert not plan_clone(ingresses, CloneOptions(source="shop", copy="test")).objects
     with pytest.raises(BadRequest, match=r"already serves api\.shop\.org"):
         plan_clone(ingresses, CloneOptions(source="shop", copy="test", host="api.shop.org"))
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ("https://shop.org/a?next=https://SHOP.org:8443", "https://test.org/a?next=https://test.org:8443"),
+        ("shop.org,www.shop.org localhost", "test.org,www.test.org localhost"),
+        *((each, each) for each in ("ann@shop.org", "cdn.shop.org", "myshop.org", "shop.org.uk", "shop")),
+    ],
+)
+def test_variables_and_probes_get_the_host_names_of_the_copy(value, expected):
+    def secret(name, text):
+        return obj("Secret", {"name": name}, data={"SECRET": base64.b64encode(b"\xff " + text.encode()).decode()})
+
+    def objects(text, host):
+        container = {
+            "name": "a",
+            "env": [
+                {"name": "PLAIN", "value": text},
+                {"name": "KEY", "valueFrom": {"configMapKeyRef": {"name": "a", "key": "KEY"}}},
+            ],
+            "envFrom": [{"secretRef": {"name": "variables"}}],
+            "readinessProbe": {"httpGet": {"httpHeaders": [{"name": "Host", "value": host}]}},
+        }
+        configuration = obj("ConfigMap", data={"KEY": text, "file": value})
+        deployment = obj("Deployment", spec=workload(containers=[container]))
+        return [secret("variables", text), secret("file", value), configuration, deployment]
+
+    def contents(documents):
+        return {json.dumps(each.get("data") or each["spec"]) for each in documents if each["kind"] != "Ingress"}
+
+    hosts = ("shop.org", "www.shop.org", "shop")
+    sites = [https_ingress(f"site{index}", "shop", host, 80, {}) for index, host in enumerate(hosts)]
+    plan = plan_clone([*objects(value, "shop.org"), *sites], replace(OPTIONS, main_host="shop.org"))
+    assert contents(plan.objects) == contents(objects(expected, "test.org"))
+    assert plan.variables == ([] if value == expected else ["KEY", "PLAIN", "SECRET"])
+
+
+def test_redirect_stays_within_the_copy():
+    new = https_ingress("a", "shop", "www.shop.org", 80, {})
+    ingress = copied(updated_ingress(new, None, HostChange("www.shop.org", redirected=("shop.org",))))
+    assert (ingress_hosts(ingress), redirected_hosts(ingress)) == (
+        ["test.org", "shop-org.test.org"],
+        ["shop-org.test.org"],
+    )

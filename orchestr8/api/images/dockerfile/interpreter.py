@@ -59,6 +59,7 @@ class DockerfileInterpreter:
         self._source, self._bases = source, bases
         self.plan = plan
         self.images: dict[Reference, None] = {}
+        self.declared_args: set[str] = set()
         self.refusals: list[BadRequest] = []
         self._finished: dict[int, StageWriter] = {}
         platform = {"OS": "linux", "ARCH": source.architecture, "PLATFORM": f"linux/{source.architecture}"}
@@ -95,6 +96,7 @@ class DockerfileInterpreter:
     def _read_global_args(self, instruction: Instruction) -> None:
         with self._explained(instruction):
             for name, equals, default in (each.partition("=") for each in instruction.words()):
+                self.declared_args.add(name)
                 if name in self._source.args:
                     self._globals[name] = self._source.args[name]
                 elif equals:
@@ -202,6 +204,7 @@ class DockerfileInterpreter:
         for name, equals, default in (each.partition("=") for each in writer.instruction.words()):
             if not name:
                 raise ValueError("write ARG NAME or ARG NAME=VALUE, without spaces around the =")
+            self.declared_args.add(name)
             value = self._source.args.get(name)
             if value is None:
                 value = writer.expand(default) if equals else self._globals.get(name)

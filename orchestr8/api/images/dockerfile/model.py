@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from orchestr8.api.images.builds import LOCAL_DOCKER_HINT, ImageDetails, tcp_ports
+from orchestr8.api.images.builds import COMMIT_ARG, LOCAL_DOCKER_HINT, ImageDetails, tcp_ports
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.api.images.dockerfile.interpreter import BuildSource, DockerfileInterpreter
 from orchestr8.api.images.dockerfile.plan import BuildPlan
@@ -63,6 +63,11 @@ class Dockerfile:
             volumes=tuple(sorted(state.volumes)),
             health_check=state.health.resolve(state.shell),
         )
+
+    def commit_args(self, commit: str) -> dict[str, str]:
+        """Return the commit's ID as an argument only if the file declares it, because it forces a new build."""
+        is_wanted = commit and COMMIT_ARG in self._estimate.declared_args and COMMIT_ARG not in self._source.args
+        return {COMMIT_ARG: commit} if is_wanted else {}
 
     def required_rewrite(self) -> str:
         """Name a construct that Podman builds correctly only after the rewrite, or return the empty string."""

@@ -21,7 +21,8 @@ from orchestr8.compose.objects import SPEC_DIGEST, claims_in, label_value, new_o
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
 from orchestr8.manifests.application import normalize_host
-from orchestr8.manifests.application_update import CLAIM, ingress_hosts
+from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host
+from orchestr8.manifests.application_update import CLAIM
 from orchestr8.master.dashboard.deploy.messages import (
     ComposeRequest,
     Dependency,
@@ -44,6 +45,7 @@ class _Planner:
         self._files_of_revisions = files_of_revisions(request.revisions)
         names = frontend.object_names(self._project).items()
         self._site = {kind: self._live[kind, name] for kind, name in names if (kind, name) in self._live}
+        self._hosts = HostChange(normalize_host(self._form.host))
 
     def plan(self) -> DeployPlan:
         if chosen := self._choose_frontend():
@@ -52,7 +54,10 @@ class _Planner:
         frontend.use_rolling_updates(self._project, chosen, conversion)
         plan = DeployPlan(list(self._steps(conversion)), warnings=[*conversion.warnings, *self._warnings(conversion)])
         if chosen:
-            site = frontend.frontend_objects(self._project, conversion, chosen, self._namespace, self._site)
+            site = frontend.frontend_objects(
+                self._project, conversion, chosen, self._namespace, self._hosts, self._site
+            )
+            plan.warnings += host_warnings(self._hosts, self._site.get("Ingress"), site)
             plan.steps += map(write_step, site)
             plan.host = chosen.host
         images = {
@@ -67,7 +72,7 @@ class _Planner:
 
     def _choose_frontend(self) -> frontend.Frontend | None:
         form = self._form
-        host = normalize_host(form.host) or next(iter(ingress_hosts(self._site.get("Ingress"))), "")
+        host = main_host(self._hosts, self._site.get("Ingress"))
         if not host:
             if form.service or form.port:
                 raise BadRequest("Service and Port select the target of a host name: enter one, or clear both fields")

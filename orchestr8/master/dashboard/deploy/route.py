@@ -23,7 +23,8 @@ from orchestr8.compose.file_versions import REVISION_KINDS
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, label_value
 from orchestr8.errors import AlreadyExists, BadRequest, Cause, Invalid, NotFound
 from orchestr8.manifests.application import Application, check_application, host_problem, normalize_host
-from orchestr8.manifests.application_update import desired_objects, ingress_hosts, main_container, object_names
+from orchestr8.manifests.application_hosts import HostChange, host_warnings
+from orchestr8.manifests.application_update import desired_objects, main_container, object_names
 from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
@@ -80,17 +81,14 @@ class _Planner:
             if found := await self._client.find(self._target(kind, name)):
                 self._live[kind, name] = found
         live = {kind: each for (kind, _), each in self._live.items()}
-        if app.host and "Ingress" in live and normalize_host(app.host) not in ingress_hosts(live["Ingress"]):
-            warnings = [f"{each} will no longer be served." for each in ingress_hosts(live["Ingress"])[:1]]
-        else:
-            warnings = []
+        objects = desired_objects(app, live)
+        warnings = host_warnings(HostChange.of(app), live.get("Ingress"), objects)
         if app.volume and "Deployment" in live:
             effect = "Requests wait during an update" if "Ingress" in live else "An update causes a short outage"
             warnings.append(f"{effect}, because the old pod must release the volume first.")
         if "Deployment" in live:  # the release will wait for a running operation, which must not fail its preview
             extra = {**self._call.identity.extra, ACTING_OPERATION: ("preview",)}
             self._client = ObjectClient.acting_as(self._deps, replace(self._call.identity, extra=extra))
-        objects = desired_objects(app, live)
         if any(
             normalize(app.image) in each.spec.normalized_names for each in self._deps.store.view().list(LoadedImage)
         ):

@@ -6,8 +6,9 @@ import re
 
 from msgspec.structs import replace
 
-from orchestr8.api.network.ingress import HTTPIngressPath, IngressBackend
+from orchestr8.api.network.ingress import HTTPIngressPath, Ingress, IngressBackend
 from orchestr8.api.network.service import Service
+from orchestr8.manifests.application import REDIRECT_HOSTS, split_hosts
 from orchestr8.master.ingress.classic import guards
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.proxy.quoting import regex_prefix
@@ -77,6 +78,14 @@ def covering_match(regex: str) -> Match:
     """Return a valid match for at least the paths that an unsupported regular expression would match."""
     literal = re.match(r"/(?:[A-Za-z0-9/_-](?![?*{])){0,200}", regex) if "|" not in regex else None
     return Match(path=f"(?i){literal[0] if literal else ''}.*", path_type="Regex")
+
+
+def host_redirects(ingress: Ingress) -> dict[str, str]:
+    """Return the hosts that the Ingress redirects to its first other host, each with that host."""
+    redirected = set(split_hosts(ingress.metadata.annotations.get(REDIRECT_HOSTS, "")))
+    hosts = (rule.host.lower() for rule in ingress.spec.rules if rule.host and "*" not in rule.host)
+    main = next((each for each in hosts if each not in redirected), "")
+    return dict.fromkeys(redirected if main else (), main)
 
 
 def rule_of(view: View, namespace: str, target: IngressBackend, options: Annotated, match: Match, path: str) -> Rule:

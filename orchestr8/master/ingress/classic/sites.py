@@ -180,6 +180,7 @@ class _Sites:
             # Other hosts must not offer a way around a restriction that another Ingress puts on the whole host.
             if options.closed or not any(each in self._with_certificates or each in self._closed_by for each in hosts):
                 self.fallbacks.append((rank, default))
+        redirects = rules.host_redirects(ingress)
         for rule in ingress.spec.rules:
             host = (rule.host or "").lower()
             site, options = self._sites[host], requested
@@ -220,6 +221,8 @@ class _Sites:
                 reason = f"{host or 'any host'} is closed by an access restriction of Ingress {full_name(closer)}"
                 options = replace(options, closed=options.closed or reason)
                 site.default = Rule(backends=(RuleBackend(problem=reason),), namespace=closer.metadata.namespace)
+            if target := redirects.get(host):
+                options = replace(options, rule=replace(options.rule, redirect=Redirect(status=308, host=target)))
             options = self._auth_services.resolve(options, namespace, host)
             for path in rule.http.paths if rule.http is not None else ():
                 yield from filter(None, [self._add_path(ingress, options, host, path)])

@@ -62,6 +62,7 @@ class PackedContext(msgspec.Struct, frozen=True, kw_only=True):
     base_images: tuple[str, ...]
     rewrite: str
     details: ImageDetails
+    commit_args: dict[str, str] = {}
 
 
 class ContextResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,6 +87,9 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
     text = _read_text(tree, dockerfile_path)
     with budget.interpreting(dockerfile_path):
         dockerfile = Dockerfile(text, request.args, request.target, request.architecture, request.secret_ids)
+        if commit_args := dockerfile.commit_args(request.commit):
+            args = request.args | commit_args
+            dockerfile = Dockerfile(text, args, request.target, request.architecture, request.secret_ids)
     # The name makes each archive unique, so that two builds never share a blob on the node.
     with (
         archive.open("wb") as file,
@@ -107,6 +111,7 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
         base_images=tuple(each.exact for each in dockerfile.base_images()),
         rewrite=dockerfile.required_rewrite(),
         details=dockerfile.details(),
+        commit_args=commit_args,
     )
 
 

@@ -41,6 +41,27 @@ async def test_subdirectory_is_packed_without_ignored_files_and_with_links_as_li
     assert (await pack(repository, "web", dockerfile="Dockerfile"))[0].files_digest == packed.files_digest
 
 
+@pytest.mark.parametrize(
+    ("line", "args", "is_passed"),
+    [
+        ("ARG A SOURCE_COMMIT=unknown", None, True),
+        ("ARG SOURCE_COMMIT", {"SOURCE_COMMIT": "mine"}, False),
+        ("", None, False),
+    ],
+)
+async def test_only_a_dockerfile_that_declares_it_gets_the_commit(repository, line, args, is_passed):
+    commit = repository.commit({"Dockerfile": DOCKERFILE + line.encode()})
+    assert (await pack(repository, args=args))[0].commit_args == ({"SOURCE_COMMIT": commit} if is_passed else {})
+
+
+async def test_branches_match_any_of_the_patterns(repository):
+    commit = repository.commit({"Dockerfile": DOCKERFILE})
+    for name in ("feature/a", "fix/b", "other"):
+        repository.git("branch", name)
+    found = await git.matching_branches(SourceSpec(url=repository.url), {}, None, ("feature/*", "fix/*"))
+    assert found == {"feature/a": commit, "fix/b": commit}
+
+
 @pytest.mark.parametrize("name", ["Dockerfile", ".dockerignore"])
 async def test_link_to_a_file_of_the_host_is_not_read(repository, tmp_path, name):
     (tmp_path / "private").write_bytes(DOCKERFILE)
