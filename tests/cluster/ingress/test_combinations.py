@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from orchestr8.api.network.request_holds import UNSCHEDULED_SECONDS_MAX
+from orchestr8.api.operation import API_VERSION
 from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
@@ -45,7 +46,7 @@ class Shop(Databases):
 
     def wait_for_step(self, text: str) -> None:
         def list_steps() -> list[str]:
-            operations = self.cluster.api.items(f"/apis/orchestr8.io/v1/namespaces/{self.space.name}/operations")
+            operations = self.cluster.api.items(f"/apis/{API_VERSION}/namespaces/{self.space.name}/operations")
             return [each.get("status", {}).get("step", "") for each in operations]
 
         until(f"an operation is {text}", list_steps, holds=lambda steps: text in " ".join(steps), seconds=300)

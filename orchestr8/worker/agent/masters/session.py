@@ -24,6 +24,7 @@ from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import nodes as node_rpc
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
+from orchestr8.rpc.tcp_state import has_transferred
 from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
@@ -34,6 +35,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink
 _CALL_SECONDS = 10.0
 _HEARTBEAT_TIMEOUT_SECONDS = 3.0
 _STALL_SECONDS = 0.5  # a timeout that fires this late shows that the worker itself was stalled
+_QUEUED_SECONDS = 20.0  # for a heartbeat behind a stream's whole window, at 0.5 Mbit/s
 _BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well before they consider this node lost
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
@@ -194,16 +196,18 @@ class Session:
             await trio.sleep_until(due)
 
     async def _send_heartbeat_in_time(self, connection: RpcConnection) -> node_rpc.HeartbeatResult:
-        """Raise trio.TooSlowError if the master does not respond. After a stall of this process, try once more.
+        """Raise trio.TooSlowError if the master does not respond, unless a stall or a transfer explains that.
 
-        A new session costs a handshake and a report of every pod, which an overloaded host can least afford.
+        A new session costs a handshake and a report of every pod, which an overloaded host can least afford. It also
+        ends every stream, so a volume could never be copied over a link on which heartbeats queue behind its data.
         """
-        deadline = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS
+        deadline, before = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS, connection.tcp_state()
         with trio.move_on_at(deadline):
             return await self._send_heartbeat(connection)
-        if trio.current_time() < deadline + _STALL_SECONDS:
+        is_transferring = has_transferred(before, connection.tcp_state())
+        if not is_transferring and trio.current_time() < deadline + _STALL_SECONDS:
             raise trio.TooSlowError
-        with trio.fail_after(_HEARTBEAT_TIMEOUT_SECONDS):
+        with trio.fail_after(_QUEUED_SECONDS if is_transferring else _HEARTBEAT_TIMEOUT_SECONDS):
             return await self._send_heartbeat(connection)
 
     async def leave(self) -> None:

@@ -1,0 +1,25 @@
+"""A heartbeat that queues behind a transfer does not end the session."""
+
+from __future__ import annotations
+
+import contextlib
+from unittest.mock import Mock
+
+import pytest
+import trio
+
+from orchestr8.rpc.tcp_state import TcpState
+from orchestr8.worker.agent.masters.session import Session
+
+
+@pytest.mark.parametrize(
+    ("sent", "received", "delay_seconds", "is_kept"),
+    [(500, 250, 5, True), (500, 250, 60, False), (500, 0, 5, False), (4, 4, 5, False)],
+)
+async def test_only_a_transfer_excuses_a_late_response(autojump_clock, sent, received, delay_seconds, is_kept):
+    async def respond_late(connection):
+        await trio.sleep(delay_seconds)
+
+    connection = Mock(tcp_state=Mock(side_effect=[TcpState(2**32 - 2, 0, 0), TcpState(sent - 2, received, 0)]))
+    with contextlib.nullcontext() if is_kept else pytest.raises(trio.TooSlowError):
+        await Session._send_heartbeat_in_time(Mock(_send_heartbeat=respond_late), connection)
