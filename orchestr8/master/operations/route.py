@@ -63,6 +63,7 @@ def start_operation(
     *,
     check: Callable[[], object] = lambda: None,
     is_same: Callable[[OperationSpec], bool] | None = None,
+    is_outdated_once_begun: bool = False,
     then: Callable[[Any], StreamResponse] | None = None,
 ) -> AnyResponse:
     """Create an operation for an authorized caller, unless the same one is unfinished, and follow it.
@@ -74,7 +75,8 @@ def start_operation(
     async def start() -> tuple[Operation, bool]:
         view = deps.store.view()
         for each in unfinished_requests(view, namespace):
-            if is_same(each.spec) if is_same is not None else each.spec == spec:
+            is_outdated = is_outdated_once_begun and each.status.uses is not None
+            if not is_outdated and (is_same(each.spec) if is_same is not None else each.spec == spec):
                 return each, False
         check()
         return await _create(deps, call.identity, namespace, spec), True

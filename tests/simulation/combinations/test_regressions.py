@@ -22,6 +22,7 @@ SCENARIOS = [
     "seed=44 copy=2; 0s deploy shop 500; 0s edit shop",  # a deploy during a restart holds no requests
     "seed=36 copy=2; 0s deploy wiki breaks+500",  # an undone release does not say that the site is down
     "seed=1 copy=2; 0s scale wiki 0 5; 1s deploy wiki crash",  # a site that starts during a release is not restored
+    "seed=1 copy=15; 0s back-up shop; 4s back-up shop",  # a backup reports the result of one that began earlier
 ]
 
 

@@ -38,7 +38,8 @@ def answer_backups(deps: FeatureDeps, call: Call, namespace: str, claim: str, ve
     match call.request.method, verb:
         case "POST", "backups":
             BackupRunner(deps, listing.find(view, namespace, claim))  # raises if there is no volume or no target
-            return start_operation(deps, call, namespace, operation_spec(BACKUP, claim))
+            # A running backup lacks the writes since its start, which the caller expects to be saved.
+            return start_operation(deps, call, namespace, operation_spec(BACKUP, claim), is_outdated_once_begun=True)
         case "GET", "backups":
             stored = view.get(PersistentVolumeClaim, namespace, claim)
             volume = sources.present_volume(view, namespace, claim)
