@@ -7,6 +7,8 @@ A restore evaluates constraints, generated columns, index expressions and even c
 2. Each other owner's objects are restored by its proxy, a temporary role with its own connection. A proxy owns no
    schema or database, so its code cannot replace the objects of phase 1.
 3. The superuser gives those objects to their owners, and restores the entries that evaluate nothing, such as grants.
+   It then refreshes the materialized views, whose rows may depend on who reads them. PostgreSQL runs each query as
+   the view's owner, in a mode that cannot change roles.
 
 OBSTACLES only predicts failures. The phases stay safe if the application changes the database after that check.
 """
@@ -97,12 +99,12 @@ from (
 """
 
 # Prints "PHASE ROLE ID" for each line of a dump's listing, which is "ID; CATALOG OID KIND SCHEMA NAME OWNER". A name
-# can imitate the start of an owner that contains a space, so an owner with a proxy wins. The kinds and catalogs that
-# are named here have no expression that a restore evaluates.
+# can imitate the start of an owner that contains a space, so an owner with a proxy wins. Apart from a refresh, the
+# kinds and catalogs that are named here have no expression that a restore evaluates.
 _PLAN = rf"""\set listing `cat /tmp/listing`
 {_WITH}, entries as (
   select n, split_part(line, ';', 1) as entry, split_part(line, ' ', 2)::oid::regclass::text as catalog,
-    substring(line from '^\S+ 0 0 (.*)') as kind, coalesce(
+    substring(line from '^\S+ 0 0 (.*)') as kind, line ~ '^\S+ 0 \d+ MATERIALIZED VIEW DATA ' as is_refresh, coalesce(
       (select proxy from roles where right(line, length(rolname) + 1) = ' ' || translate(rolname, E'\n\r', '  ')
         and proxy is not null order by length(rolname) desc limit 1),
       case when split_part(line, ' ', 2)::oid = 'pg_cast'::regclass then
@@ -114,7 +116,7 @@ select case
   when catalog in ('pg_default_acl', 'pg_publication_rel') or kind ~ '^COMMENT - CAST ' then '3 postgres '
   when proxy is null or kind ~ '^(USER MAPPING|DATABASE PROPERTIES|(ACL|COMMENT|SECURITY LABEL) - DATABASE) '
     or catalog ~ '^pg_(database|namespace|language|largeobject.*|publication.*|foreign_server)$' then '1 postgres '
-  when kind ~ '^(ACL|COMMENT|SECURITY LABEL) ' then '3 postgres '
+  when is_refresh or kind ~ '^(ACL|COMMENT|SECURITY LABEL) ' then '3 postgres '
   else '2 ' || proxy || ' ' end || entry
 from entries order by n;
 """

@@ -137,6 +137,7 @@ create index on "DATA"."odd ""*
 name" (a);
 insert into "DATA"."part.1" values (1);
 create view moods as select 'good'::varchar::mood; create materialized view titles as select count(*) from notes;
+create materialized view readers as select current_user::text as reader; create unique index on readers (reader);
 create function touch() returns trigger language plpgsql as $$ begin return new; end $$;
 create trigger touch before update on notes for each row execute function touch();
 create sequence counter; select setval('counter', 42);
@@ -278,6 +279,7 @@ def test_copy_keeps_objects_owners_and_privileges(database: Database, version: i
     assert result.returncode == 0, result.stderr
     assert database.dump(version) == before
     assert database.sql("select count, has_table_privilege('frozen', 'insert') from titles") == "1|f"
+    assert database.sql("select * from readers") == "app"
     assert database.sql(_EXTENSION_OWNERS) == owners == "citext|app|app|postgres"
 
 
