@@ -31,6 +31,11 @@ def check_copy_hosts(view: View, source: str, parameters: CloneParameters, hosts
         held = find_host_owner(view, host)
         if held is None or held.host in chosen or held.owner == parameters.copy:
             continue
+        if held.host == host and first_own_host(view, source, [original]):
+            raise OperationFailed(
+                f"the copy of {original} cannot be named {host}, because {host} belongs to namespace {held.owner}",
+                "choose another --host" if parameters.preview is None else "push a branch with another name",
+            )
         if not held.lists(source):
             share = f"ask namespace {held.owner} to add {source} to the annotation {SHARE_HOSTS} for {held.host}"
             raise OperationFailed(

@@ -84,10 +84,11 @@ async def test_clone_may_share_only_the_wildcard_that_its_requester_has_chosen(h
 
 @pytest.mark.parametrize("host", ["bank.test", "used.apps.test"])
 async def test_clone_cannot_take_a_host_of_another_namespace(host):
-    api = await cluster_with({"other": ["bank.test", "*.apps.test", "used.apps.test"]})
+    """Its owner's consent does not help, because the copy would not get the paths that the owner serves."""
+    api = await cluster_with({"other": ["bank.test", "*.apps.test", "used.apps.test"]}, **{SHARE_HOSTS: "shop"})
     with pytest.raises(OperationFailed, match=f"because {host} belongs to namespace other") as raised:
         check(api, host, "shop.lab", is_preview=False)
-    assert raised.value.hint.startswith("choose another --host")
+    assert raised.value.hint == "choose another --host"
     assert host_report(api.store.view(), "shop", host, api.deps.clock.now(), Identity("ann", ("system:masters",))).taken
 
 
