@@ -108,9 +108,11 @@ def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -
 
 
 def _namespace_hint(error: Orchestr8Error) -> str:
-    """Return a hint for a denial in a terminating namespace, or for one in which a master suggested a namespace."""
+    """Return a hint for a denial by a terminating namespace or its quota, or one that suggests a namespace."""
     if found := re.search(r"new content in namespace ([a-z0-9-]+) because it is being terminated", error.message):
         return f"wait until the namespace is gone, then try again: orchestr8 wait --for=delete namespace/{found[1]}"
+    if "exceeded quota: " in error.message or "failed quota: " in error.message:
+        return "see the limits with `orchestr8 describe quota`, and free some or ask an administrator to raise them"
     found = re.search(r'; the user can (\S+) (\S+) in the namespace "([a-z0-9-]+)"$', error.message)
     if not found or not isinstance(error, errors.Forbidden):
         return ""

@@ -192,8 +192,10 @@ def revoke(cluster: Cluster, name: str, force: bool) -> None:
         echo(f"cancelled operation {each['namespace']}/{each['name']}")
     for each in result.get("continuingOperations", ()):
         subject = f"operation {each['namespace']}/{each['name']}"
+        fate = "It is undone if it needs a permission that the user has lost"
         echo(
-            f"warning: {subject} continues, because it has begun its changes. To cancel it:  {each['cancel']}", err=True
+            f"warning: {subject} continues, because it has begun its changes. {fate}. To cancel it:  {each['cancel']}",
+            err=True,
         )
     if result.get("singleSignOn"):
         echo("existing single sign-on tokens are revoked too: to prevent new tokens, disable the user at the provider")

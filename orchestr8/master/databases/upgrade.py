@@ -256,7 +256,8 @@ class _Upgrade:
         self._run.print(
             RESULT,
             f"{session.name} runs PostgreSQL {self._version} on the claim {state.new.claim}.",
-            f"The claim {state.old.claim} was deleted. To see its data: orchestr8 volume list --deleted",
+            f"The claim {state.old.claim} was deleted. To see its data as an administrator: "
+            "orchestr8 volume list --deleted",
         )
         await self._run.write(result={})
 
