@@ -11,6 +11,7 @@ import itertools
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from orchestr8.api.well_known import HOST_APPROVALS
 from orchestr8.errors import Conflict
 from orchestr8.manifests.application import (
     REDIRECT_HOSTS,
@@ -69,18 +70,34 @@ def main_host(change: HostChange, live: Document | None) -> str:
 def updated_ingress(new: Document, live: Document | None, change: HostChange) -> Document:
     """Return the Ingress after the change. ``new`` is the one that would be generated for ``main_host``."""
     result = copy.deepcopy(new if live is None else live if ingress_hosts(live) else live | {"spec": new["spec"]})
-    spec, (main,), before = result["spec"], ingress_hosts(new), ingress_hosts(result)
-    if change.main and main not in before and before[0] not in change.served:
-        _rename(spec, before[0], main)
-    for host in (each for each in change.served if each not in ingress_hosts(result)):
-        _add(result, host)
-    for host in change.removed:
-        _remove(spec, host)
-    redirected = {*redirected_hosts(result), *change.redirected} - {main, *change.added}
-    set_annotation(result, REDIRECT_HOSTS, ",".join(each for each in ingress_hosts(result) if each in redirected))
-    if ingress_hosts(result)[0] != main and change != HostChange(main):  # repeating one name does not promote it
-        spec["rules"].sort(key=lambda rule: rule.get("host") != main)
+    return _with_hosts(result, ingress_hosts(new)[0], change)
+
+
+def reverted_ingress(live: Document, previous: Document, change: HostChange) -> Document | None:
+    """Take back a change of ``previous``, but not those of other clients. Return None if the two are mixed."""
+
+    def routes(ingress: Document) -> object:
+        return ingress["spec"], redirected_hosts(ingress)
+
+    if ingress_hosts(previous) and routes(live) != routes(previous):
+        planned = _with_hosts(copy.deepcopy(previous), main_host(change, previous), change)
+        if routes(live) != routes(planned):
+            return live if routes(planned) == routes(previous) else None
+    result = copy.deepcopy(live | {"spec": previous["spec"]})
+    for name in (REDIRECT_HOSTS, HOST_APPROVALS):
+        set_annotation(result, name, annotations_of(previous).get(name, ""))
     return result
+
+
+def removes_host(change: HostChange, live: Document | None) -> bool:
+    before = ingress_hosts(live)
+    return bool(before) and (_replaces_main(change, before) or not set(change.removed).isdisjoint(before))
+
+
+def opened_hosts(change: HostChange, live: Document | None) -> list[str]:
+    """Return the names under which the change begins to serve the paths of an existing site."""
+    serving = set(ingress_hosts(live)) - set(redirected_hosts(live))
+    return [each for each in (change.main, *change.added) if serving and each and each not in serving]
 
 
 def host_warnings(change: HostChange, live: Document | None, planned: Iterable[Document]) -> list[str]:
@@ -96,6 +113,25 @@ def host_warnings(change: HostChange, live: Document | None, planned: Iterable[D
             if each not in after and each not in change.removed
         ),
     ]
+
+
+def _replaces_main(change: HostChange, before: list[str]) -> bool:
+    return bool(change.main) and change.main not in before and before[0] not in change.served
+
+
+def _with_hosts(result: Document, main: str, change: HostChange) -> Document:
+    spec, before = result["spec"], ingress_hosts(result)
+    if _replaces_main(change, before):
+        _rename(spec, before[0], main)
+    for host in (each for each in change.served if each not in ingress_hosts(result)):
+        _add(result, host)
+    for host in change.removed:
+        _remove(spec, host)
+    redirected = {*redirected_hosts(result), *change.redirected} - {main, *change.added}
+    set_annotation(result, REDIRECT_HOSTS, ",".join(each for each in ingress_hosts(result) if each in redirected))
+    if ingress_hosts(result)[0] != main and change != HostChange(main):  # repeating one name does not promote it
+        spec["rules"].sort(key=lambda rule: rule.get("host") != main)
+    return result
 
 
 def _rename(spec: Document, old: str, new: str) -> None:

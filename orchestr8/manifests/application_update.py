@@ -35,6 +35,7 @@ from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, mai
 
 __all__ = [
     "CLAIM",
+    "added_port_name",
     "change_warnings",
     "check_not_deleted",
     "desired_objects",
@@ -157,6 +158,10 @@ def _volume_to_write(app: Application, volume: ApplicationVolume, deployment: Do
     return volume
 
 
+def added_port_name(port: int | None) -> str:
+    return f"port-{port}"
+
+
 def writable_volumes(pod_spec: Document) -> list[str]:
     """Return the volumes in which an old and a new pod would write to the same files."""
     mounts = [mount for each in pod_spec["containers"] for mount in each.get("volumeMounts", ())]
@@ -201,7 +206,7 @@ def _updated(app: Application, new: Document, live: Document | None, hosts: Host
     elif new["kind"] == "Service":
         # The earlier port stays, because clients and the proxies are still using it.
         if all(each["port"] != app.port for each in spec.setdefault("ports", [])):
-            spec["ports"].append(new["spec"]["ports"][0] | {"name": f"port-{app.port}"})
+            spec["ports"].append(new["spec"]["ports"][0] | {"name": added_port_name(app.port)})
     elif app.volume:
         if app.volume.size:
             spec["resources"]["requests"]["storage"] = app.volume.size

@@ -6,7 +6,7 @@ A report is an IngressHostReport (master/ingress/host_route.py) as JSON.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from orchestr8.errors import Conflict, Forbidden
@@ -38,11 +38,17 @@ class SiteObstacle(NamedTuple):
     patience_seconds: float = math.inf
 
 
-def check_host_is_free(report: Document, host: str, ingress: str) -> None:
+def check_host_is_free(report: Document, host: str, ingress: str, guards: Collection[str] = ()) -> None:
+    """``guards`` are the Ingresses that restrict paths of the site under its present name, and must do so here too."""
     if report["taken"]:
         raise Conflict(f"{host} belongs to another namespace or to a Gateway: choose another host name")
-    if report["problems"] and ingress not in report["problems"]:
-        raise Conflict(f"Ingress {min(report['problems'])} already serves {host}: choose another host name")
+    if (others := report["problems"].keys() - set(guards)) and ingress not in report["problems"]:
+        raise Conflict(f"Ingress {min(others)} already serves {host}: choose another host name")
+    if missing := set(guards) - {ingress} - report["problems"].keys():
+        raise Conflict(
+            f"{host} would serve the paths that Ingress {min(missing)} restricts without that restriction: "
+            f"first add a rule for {host} to that Ingress"
+        )
 
 
 def ingress_is_disabled() -> Forbidden:

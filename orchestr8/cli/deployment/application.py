@@ -19,8 +19,8 @@ from orchestr8.cli.deployment.branch import warn_if_following
 from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
 from orchestr8.cli.deployment.env_files import with_remembered_env_files
 from orchestr8.cli.deployment.facts import read_facts
+from orchestr8.cli.deployment.hosts import checked_sites
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
-from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, reference, write_objects
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
@@ -77,9 +77,8 @@ def deploy_application(
     }
     app = with_remembered_env_files(app, own.get("Deployment"), source.directory if source else None)
     _check_options(replace(app, image=unbuilt.image, port=app.port or _ANY_PORT))
-    hosts = HostChange.of(app)
-    for host in filter(None, dict.fromkeys((main_host(hosts, own.get("Ingress")), *hosts.served))):
-        HttpsSite(cluster, host).check(app.name)
+    hosts, ingress = HostChange.of(app), own.get("Ingress")
+    checked_sites(cluster, app.name, ingress, hosts, main_host(hosts, ingress))
     creates_claim = app.volume is not None and CLAIM not in live
     earlier = choose_data(cluster, names[CLAIM], deleted_data, dry_run=sender.is_dry) if creates_claim else None
     if CLAIM in live:

@@ -15,10 +15,11 @@ from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
+from orchestr8.cli.deployment.hosts import checked_sites
 from orchestr8.cli.deployment.origin import directory_origin
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.services import ServiceMonitor, image_checks
-from orchestr8.cli.deployment.site import HttpsSite, wait_for_sites
+from orchestr8.cli.deployment.site import wait_for_sites
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
 from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.display.wrapping import echo
@@ -66,10 +67,8 @@ def deploy_project(
     origin = directory_origin(written.directory)
     _check_origin(objects, written, options, origin)
     frontend, project = _choose_frontend(cluster, written, options), written
-    others = [each for each in options.host.served if frontend and each != frontend.host]
-    sites = [HttpsSite(cluster, each) for each in (*others, frontend.host)] if frontend else []
-    for site in sites:
-        site.check(names["Ingress"])
+    ingress = read_objects(cluster, {"Ingress": names["Ingress"]}).get("Ingress")
+    sites = checked_sites(cluster, names["Ingress"], ingress, options.host, frontend.host) if frontend else []
     if frontend:
         project = frontends.without_proxy_ports(written, frontend)
     if sender.has_format:  # otherwise the next steps report the namespace
@@ -88,9 +87,8 @@ def deploy_project(
         frontends.frontend_objects, written, conversion, frontend, cluster.namespace, options.host
     )
     if plan:
-        live = read_objects(cluster, names)
-        planned = plan(live)  # refuses names that are in use before any service changes
-        print_warnings(host_warnings(options.host, live.get("Ingress"), planned))
+        planned = plan(read_objects(cluster, names))  # refuses names that are in use before any service changes
+        print_warnings(host_warnings(options.host, ingress, planned))
     if sender.has_format:
         adjust(conversion)
         for each in conversion.objects:

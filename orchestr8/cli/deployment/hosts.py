@@ -6,9 +6,11 @@ from collections.abc import Sequence
 
 import click
 
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.failures import Failure
-from orchestr8.manifests.application import host_problem, normalize_host, repeated_host
-from orchestr8.manifests.application_hosts import HostChange
+from orchestr8.manifests.application import Document, host_problem, normalize_host, repeated_host
+from orchestr8.manifests.application_hosts import HostChange, main_host, opened_hosts
 
 redirect_option = click.option(
     "--redirect", multiple=True, metavar="HOSTNAME", help="Redirect this host name to the main one."
@@ -23,6 +25,18 @@ def parse_hosts(hosts: Sequence[str], redirects: Sequence[str]) -> HostChange:
     if host := repeated_host(served, redirected, removed):
         raise Failure(f"--host: {host} can be either served, redirected or removed: pass it once", exit_code=2)
     return HostChange(served[0] if served else "", served[1:], redirected, removed)
+
+
+def checked_sites(
+    cluster: Cluster, ingress: str, live: Document | None, change: HostChange, main: str = ""
+) -> list[HttpsSite]:
+    """Return the sites that the change names, and last that of ``main``. Raises an error if one cannot be served."""
+    opened = opened_hosts(change, live)
+    guards = HttpsSite(cluster, main_host(HostChange(), live)).report().get("restricted", ()) if opened else ()
+    sites = [HttpsSite(cluster, host) for host in (*(each for each in change.served if each != main), main) if host]
+    for site in sites:
+        site.check(ingress, guards if site.host in opened else ())
+    return sites
 
 
 def _checked(flag: str, hosts: Sequence[str]) -> tuple[str, ...]:

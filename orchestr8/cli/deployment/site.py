@@ -50,10 +50,10 @@ class HttpsSite:
         except NotFound:
             raise OlderMasters("the master is too old to set up a host name: run `orchestr8 upgrade` first") from None
 
-    def check(self, ingress: str) -> None:
+    def check(self, ingress: str, guards: Collection[str] = ()) -> None:
         """Raise an error if the Ingress could not serve this host. Nothing is changed."""
         report = self.report()
-        site_check.check_host_is_free(report, self.host, ingress)
+        site_check.check_host_is_free(report, self.host, ingress, guards)
         if not report["enabled"]:
             self._enable_ingress(dry_run=True)
         self._is_new = not report["issuer"]

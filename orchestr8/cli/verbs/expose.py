@@ -8,9 +8,9 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
-from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
+from orchestr8.cli.deployment.hosts import checked_sites, parse_hosts, redirect_option
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
-from orchestr8.cli.deployment.site import HttpsSite, wait_for_sites
+from orchestr8.cli.deployment.site import wait_for_sites
 from orchestr8.cli.deployment.writing import read_objects, write_objects
 from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
@@ -115,10 +115,8 @@ def _expose_hosts(
             service["metadata"]["namespace"] = cluster.namespace
         return [service, _ingress_for(service, hosts, options["number"], live.get("Ingress"))]
 
-    sites = [HttpsSite(cluster, each) for each in hosts.served]
-    for site in sites:
-        site.check(name)
     before = read_objects(cluster, {"Ingress": name}).get("Ingress")
+    sites = checked_sites(cluster, name, before, hosts)
     written = write_objects(cluster, sender, dict.fromkeys(("Service", "Ingress"), name), plan)
     print_warnings(host_warnings(hosts, before, written))
     if sites and not sender.is_dry:

@@ -6,7 +6,7 @@ is recorded (state.py), and a failure is undone (undo.py).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from typing import Any
 
@@ -28,8 +28,8 @@ from orchestr8.manifests.app_release import (
 from orchestr8.manifests.application import APPLICATION_LABEL, Document
 from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
 from orchestr8.manifests.application_followers import updated_follower
-from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, main_host
-from orchestr8.manifests.application_update import main_container, object_names, writable_volumes
+from orchestr8.manifests.application_hosts import HostChange, ingress_hosts, main_host, opened_hosts, removes_host
+from orchestr8.manifests.application_update import CLAIM, main_container, object_names, writable_volumes
 from orchestr8.manifests.application_variables import new_secrets
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases import command, followers, rollout
@@ -47,7 +47,7 @@ from orchestr8.master.operations.requested import OperationFailed, OperationRun,
 from orchestr8.master.status.operation_checks import record_served
 from orchestr8.master.storage.rollback.automatic import take_restore_point
 
-_SERVING_KINDS = ("Deployment", "Service", "Ingress")  # the other objects must exist for the release command
+_EARLY_KINDS = ("Secret", CLAIM)  # these must exist for the release command
 
 
 class _Release:
@@ -110,12 +110,16 @@ class _Release:
         """Enable Ingress first, so that the proxies start during the build. Return whether the host name is new."""
         ingress = await self._session.find("Ingress", self._name)
         is_own = ingress is not None and ingress["metadata"].get("labels", {}).get(APPLICATION_LABEL) == self._name
-        change = HostChange.of(self._request.application)
-        self._host = main_host(change, ingress if is_own else None)
+        change, ingress = HostChange.of(self._request.application), ingress if is_own else None
+        self._host, opened = main_host(change, ingress), opened_hosts(change, ingress)
         if not self._host:
             return False
         self._sites = {host: ReleaseSite(self._session, host) for host in (*change.served, self._host)}
-        reports = {host: await site.check() for host, site in self._sites.items()}
+        present = await ReleaseSite(self._session, main_host(HostChange(), ingress)).report() if opened else {}
+        reports = {
+            host: await site.check(present["restricted"] if host in opened else ())
+            for host, site in self._sites.items()
+        }
         if not reports[self._host]["enabled"]:
             await enable_ingress(self._session)
         return not reports[self._host]["issuer"]
@@ -204,7 +208,7 @@ class _Release:
 
     async def _start_command(self) -> None:
         if self._state.runs_command:
-            await self._write_objects(serving=False)
+            await self._write_objects(_EARLY_KINDS)
             await command.start_command(self._session, deployment_in(await self._plan(await self._read())))
 
     async def _finish_command(self) -> None:
@@ -229,15 +233,22 @@ class _Release:
         if self._state.runs_command:
             await command.stop_command(self._session)
         else:
-            await self._write_objects(serving=False)
+            await self._write_objects(_EARLY_KINDS)
         if not self._state.changes_pods:
             await rollout.retry_failed_pods(self._session)
-        await self._write_objects(serving=True)
+        await self._write_objects(("Deployment", "Service", *(() if self._removes_host() else ("Ingress",))))
+
+    def _removes_host(self) -> bool:
+        """If so, the Ingress waits for the new pods. Another namespace could take the name before an undo."""
+        before = self._state.find_previous("Ingress", self._name)
+        return self._state.was_available and removes_host(HostChange.of(self._request.application), before)
 
     async def _roll_out_and_check(self) -> None:
         session, name, state = self._session, self._name, self._state
         session.start_timeout()
         deployment = await rollout.wait_for_rollout(session, name, state.template)
+        if self._removes_host():
+            await self._write_objects(("Ingress",))
         if not deployment.spec.replicas:
             start = f"orchestr8 scale deploy/{name} -n {session.namespace} --replicas 1"
             self._run.print(RESULT, f"{name} has no replicas. To start it: {start}")
@@ -333,7 +344,7 @@ class _Release:
         target = self._session.target(document["kind"], metadata["name"])
         return await self._session.client.request("PUT", target, latest, dryRun="All")
 
-    async def _write_objects(self, *, serving: bool) -> None:
+    async def _write_objects(self, kinds: Collection[str]) -> None:
         """Write one part of the plan. A concurrent change causes a new plan."""
         done: set[tuple[str, str]] = set()
         for remaining in reversed(range(WRITE_ATTEMPTS)):
@@ -345,7 +356,7 @@ class _Release:
             try:
                 for each in objects:
                     kind, name = each["kind"], each["metadata"]["name"]
-                    if (kind, name) not in done and (kind in _SERVING_KINDS) == serving:
+                    if (kind, name) not in done and kind in kinds:
                         written = each if each == live.get(kind) else await self._write(each)
                         verb = "created" if kind not in live else "unchanged" if written == live[kind] else "configured"
                         self._print_change(each, verb)

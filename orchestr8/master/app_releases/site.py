@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import msgspec
 import trio
 
@@ -44,10 +46,10 @@ class ReleaseSite:
         self._session, self._host, self._ingress = session, host, session.name
         self._old_failures: list[Document] = []
 
-    async def check(self) -> Document:
+    async def check(self, guards: Collection[str]) -> Document:
         """Check that the host name is free, and return its report."""
-        report = await self._report()
-        site_check.check_host_is_free(report, self._host, self._ingress)
+        report = await self.report()
+        site_check.check_host_is_free(report, self._host, self._ingress, guards)
         self._old_failures = await self._certificate_failures()
         return report
 
@@ -55,7 +57,7 @@ class ReleaseSite:
         """Return the host's report, and the server error with which the application responds, or ""."""
         session, previous, since = self._session, None, 0.0
         while True:
-            report, results = await self._report(), dict[str, ProxyResult]()
+            report, results = await self.report(), dict[str, ProxyResult]()
             obstacle = await self._find_obstacle(report, results)
             error = "" if obstacle else site_check.server_error(report, results)
             if error:
@@ -73,7 +75,7 @@ class ReleaseSite:
             session.warn(f"the leader cannot reach {', '.join(unreachable)}, so the site was not tested there")
         return report, error
 
-    async def _report(self) -> Document:
+    async def report(self) -> Document:
         session, deps = self._session, self._session.deps
         permission = Attributes("list", "networking.k8s.io", "ingresses", namespace=session.namespace)
         authorization.check(session.run.requester, permission, session.view)

@@ -15,7 +15,8 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, revisions_among
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.application import APPLICATION_LABEL, Document
-from orchestr8.manifests.application_update import CLAIM
+from orchestr8.manifests.application_hosts import HostChange, reverted_ingress
+from orchestr8.manifests.application_update import CLAIM, added_port_name
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases.command import stop_command
 from orchestr8.master.app_releases.facts import warn_about_unapplied_values
@@ -130,12 +131,26 @@ async def _restore_object(session: ReleaseSession, previous: Document, state: Re
     def restore(live: Document) -> Document:
         if live["metadata"]["uid"] != previous["metadata"]["uid"]:
             return live
+        if kind == "Service":
+            return _without_added_ports(live, previous)
+        if kind == "Ingress":
+            if (reverted := reverted_ingress(live, previous, HostChange.of(session.request.application))) is None:
+                session.warn(f"the host names were not restored, because another client has changed ingress/{name}")
+            return reverted or live
         restored = restored_object(live, previous)
         if kind == "Deployment" and not has_set_replicas:
             restored["spec"]["replicas"] = live["spec"]["replicas"]
         return restored
 
     await session.change(kind, name, restore)
+
+
+def _without_added_ports(live: Document, previous: Document) -> Document:
+    """A release only adds a port to a Service, so any other difference is the work of another client."""
+    earlier = {each["port"] for each in previous["spec"].get("ports", ())}
+    ports = live["spec"].get("ports", ())
+    kept = [each for each in ports if each["port"] in earlier or each.get("name") != added_port_name(each["port"])]
+    return live | {"spec": live["spec"] | {"ports": kept}} if kept else live
 
 
 def restored_object(live: Document, previous: Document) -> Document:

@@ -25,7 +25,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
-from orchestr8.master.ingress.classic import controller, summaries
+from orchestr8.master.ingress.classic import controller, nginx, summaries
 from orchestr8.master.ingress.gateway.hosts import hosts
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.state.cluster_settings import cluster_settings
@@ -55,6 +55,7 @@ class IngressHostReport(msgspec.Struct, kw_only=True, rename="camel"):
     addresses: tuple[str, ...] = ()  # the floating address, or those of the ready proxies
     address_advice: str = ""  # how to keep the site reachable when a node stops, if the addresses do not
     problems: dict[str, tuple[str, ...]] = {}  # by the name of each Ingress that has this host
+    restricted: tuple[str, ...] = ()  # those of them that restrict access
     issuer: str = ""  # cluster, acme or user; "" until there is a certificate for the host
     certificate: str = ""
     ca: str = ""  # only if the issuer is the cluster
@@ -89,6 +90,9 @@ def host_report(
     if len(controller.chosen_nodes(view)) > 1 and not (controller.floating_address(view) or settings.trusted_proxies):
         report.address_advice = _USE_LOAD_BALANCER if cluster_settings(view).spec.api.address else _USE_FLOATING_ADDRESS
     report.problems = {each.ingress.metadata.name: problems.get(each.name, ()) for each in own}
+    report.restricted = tuple(
+        each.ingress.metadata.name for each in own if nginx.annotated(view, each.ingress).restrictions
+    )
     names = [tls.secret_name or "" for each in own for tls in each.ingress.spec.tls if host in tls.hosts]
     if names and (secret := view.get(Secret, namespace, names[0])) is not None:
         _add_certificate(report, view, secret, host, now)

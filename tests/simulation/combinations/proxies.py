@@ -75,8 +75,10 @@ class Proxies:
         """Send a request through a proxy, and return its outcome. NO_PROXY means that it reached no pod."""
         if (listener := self._find_listener(proxy, host)) is None:
             return NO_ROUTE
-        backend = next(rule.backends[0] for each in listener.virtual_hosts for rule in each.rules)
-        outcome = await self._forward(proxy, backend, write)
+        rule = next(rule for each in listener.virtual_hosts for rule in each.rules)
+        if rule.redirect is not None:
+            return f"{rule.redirect.status}, redirected"
+        outcome = await self._forward(proxy, backend := rule.backends[0], write)
         self._count(proxy, host, backend, outcome)
         return outcome
 

@@ -23,26 +23,8 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.storage.access.lock_steps import put_step
 from orchestr8.problems import by_id
 from orchestr8.store.command import Key
-from tests.simulation.combinations.actions import ACTIONS, Action
 from tests.simulation.combinations.owner import Discard
-from tests.simulation.combinations.run import check
-from tests.simulation.combinations.scenario import Scenario
 from tests.support.problems.advice import fixes
-
-
-@pytest.fixture
-def perform(monkeypatch):
-    """Return a function that runs a story as a scenario, with the usual checks at its end. Requests may fail."""
-
-    def run(story, then=""):
-        async def excused(owner):
-            with owner.excusing():
-                await story(owner)
-
-        monkeypatch.setitem(ACTIONS, "story", Action(excused, (), 0, (), is_crash=False))
-        check(Scenario.parse(f"seed=1 copy=2; 0s story{then}"))
-
-    return run
 
 
 def deploy(owner, app, flaw="", migration=""):

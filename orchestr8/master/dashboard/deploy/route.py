@@ -23,7 +23,7 @@ from orchestr8.compose.file_versions import REVISION_KINDS
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, label_value
 from orchestr8.errors import AlreadyExists, BadRequest, Cause, Invalid, NotFound
 from orchestr8.manifests.application import Application, check_application, host_problem, normalize_host
-from orchestr8.manifests.application_hosts import HostChange, host_warnings
+from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host, opened_hosts
 from orchestr8.manifests.application_update import desired_objects, main_container, object_names
 from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -43,7 +43,7 @@ from orchestr8.master.dashboard.deploy.messages import (
 )
 from orchestr8.master.dashboard.edit import to_yaml
 from orchestr8.master.ingress.classic import controller
-from orchestr8.master.ingress.host_route import host_report
+from orchestr8.master.ingress.host_route import IngressHostReport, host_report
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
@@ -127,12 +127,15 @@ class _Planner:
         """Check that the host name is free, and add a step that enables Ingress if necessary."""
         self._call.require(Attributes("list", "networking.k8s.io", "ingresses", namespace=self._namespace))
         await warm_up(controller.warm_caches, self._deps.store.view(), self._deps.clock)
-        report = host_report(
-            self._deps.store.view(), self._namespace, plan.host, self._deps.clock.now(), self._call.identity
-        )
-        own = {each.object["metadata"]["name"] for each in plan.steps if each.object["kind"] == "Ingress"}
-        if report.taken or (report.problems and own.isdisjoint(report.problems)):
+        report = self._host_report(plan.host)
+        (own,) = (each.object["metadata"]["name"] for each in plan.steps if each.object["kind"] == "Ingress")
+        site = self._live.get(("Ingress", own))
+        is_opened = opened_hosts(HostChange(plan.host), site)
+        guards = set(self._host_report(main_host(HostChange(), site)).restricted if is_opened else ()) - {own}
+        if report.taken or (report.problems.keys() - guards and own not in report.problems):
             _check_field("host", f"Another application already uses {plan.host}. Choose another host name.")
+        if missing := guards - report.problems.keys():
+            _check_field("host", f"Ingress {min(missing)} restricts paths of this site. First add {plan.host} to it.")
         if report.enabled:
             return
         if not self._call.may(Attributes("update", "orchestr8.io", "clustersettings", name="cluster")):
@@ -145,6 +148,9 @@ class _Planner:
         plan.steps.insert(0, write_step(live | {"spec": live["spec"] | {"ingress": ingress}}))
         ports = f"{ingress['httpPort']} and {ingress['httpsPort']}"
         plan.warnings.append(f"This enables Ingress for the cluster, so the nodes will listen on ports {ports}.")
+
+    def _host_report(self, host: str) -> IngressHostReport:
+        return host_report(self._deps.store.view(), self._namespace, host, self._deps.clock.now(), self._call.identity)
 
     async def validate(self, plan: DeployPlan) -> None:
         """Add each step's YAML. Objects in a new namespace can be validated only after the page has created it."""
