@@ -30,7 +30,7 @@ NEEDS, STOPS, CHANGES = "needs", "stops", "changes"  # the access of a Use
 CLAIM = "PersistentVolumeClaim"
 NODE, CLUSTER = CLUSTER_KINDS = "Node", "Cluster"  # the other kinds of a Use are in the operation's namespace
 # "spec" is any change to a workload's spec except its replicas. "stop" and "start" scale it to and from zero.
-Edit = Literal["spec", "stop", "start", "delete", "cordon"]
+Edit = Literal["spec", "stop", "start", "delete", "cordon"]  # a new taint counts as a cordon
 
 
 class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):

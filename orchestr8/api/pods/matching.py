@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Toleration
+from orchestr8.api.well_known import UNSCHEDULABLE_TAINT
 
 
 class LabelledNode(Protocol):
@@ -30,6 +31,15 @@ class NodeLabels(NamedTuple):
     @classmethod
     def of(cls, node: Node) -> NodeLabels:
         return cls(node.metadata.name or "", node.metadata.labels)
+
+
+def repelling_taints(node: Node) -> set[Taint]:
+    """Return the taints that keep new pods off the node. That of a cordon follows the field, as it may lag behind."""
+    taints = (
+        each for each in node.spec.taints if each.effect != "PreferNoSchedule" and each.key != UNSCHEDULABLE_TAINT
+    )
+    cordon = [Taint(key=UNSCHEDULABLE_TAINT, effect="NoSchedule")] if node.spec.unschedulable else []
+    return {*cordon, *(Taint(key=each.key, value=each.value or None, effect=each.effect) for each in taints)}
 
 
 def tolerates(tolerations: tuple[Toleration, ...], taint: Taint) -> bool:

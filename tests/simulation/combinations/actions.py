@@ -326,7 +326,13 @@ async def cancel(owner: Owner, which: str, how: str) -> None:
 
 
 def _cordoned(owner: Owner) -> set[str]:
-    return {each.metadata.name for each in owner.cluster.view.list(Node) if each.spec.unschedulable}
+    """A taint of the owner's counts too."""
+    nodes = owner.cluster.view.list(Node)
+    return {
+        node.metadata.name
+        for node in nodes
+        if node.spec.unschedulable or any(each.key.startswith("repair") for each in node.spec.taints)
+    }
 
 
 def _is_empty(owner: Owner, node: str) -> bool:
@@ -351,6 +357,19 @@ async def cordon(owner: Owner, node: str, seconds: str) -> None:
     await owner.attempt(f"cordon {node}")
     await trio.sleep(int(seconds))
     await owner.insist(f"uncordon {node}")
+
+
+@action(NODES, ("5", "20", "90"))
+async def taint(owner: Owner, node: str, seconds: str) -> None:
+    owner.world.happened["taints"] += 1
+    key = f"repair{owner.world.happened['taints']}"
+    if not (await owner.attempt(f"taint node {node} {key}=yes:NoSchedule")).exit_code:
+        await trio.sleep(int(seconds))
+        await owner.insist(f"taint node {node} {key}-", unless=lambda: not _has_taint(owner, node, key))
+
+
+def _has_taint(owner: Owner, node: str, key: str) -> bool:
+    return any(each.key == key for each in owner.cluster.view.get(Node, "", node).spec.taints)
 
 
 @action(NODES, SECONDS[:2], weight=2)

@@ -23,6 +23,7 @@ SCENARIOS = [
     "seed=36 copy=2; 0s deploy wiki breaks+500",  # an undone release does not say that the site is down
     "seed=1 copy=2; 0s scale wiki 0 5; 1s deploy wiki crash",  # a site that starts during a release is not restored
     "seed=1 copy=15; 0s back-up shop; 4s back-up shop",  # a backup reports the result of one that began earlier
+    "seed=25 copy=25; 0s move db; 5s taint w2 90; 0s taint w1 90",  # a taint keeps a moved pod from starting
 ]
 
 

@@ -94,6 +94,7 @@ async def test_taint_memory_and_quota_are_named(tmp_path, autojump_clock):
 
         await cluster.run(f"taint node {own} repair=yes:NoSchedule")
         assert f"tolerated repair=yes:NoSchedule on {own}" in await refusal(cluster, deploy(cluster, "v2"))
+        assert f"`orchestr8 taint node {own} repair-`" in await cluster.fail("set env deploy/shop A=b", 4)
         await cluster.run(f"taint node {own} repair-")
 
         await fill(cluster, other, free=40)

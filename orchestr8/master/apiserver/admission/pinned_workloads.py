@@ -1,4 +1,4 @@
-"""Keep an edit and a cordon from stopping an application or database whose volume ties it to one node.
+"""Keep an edit and a cordon or taint from stopping an application or database whose volume ties it to one node.
 
 Operations ask the scheduler before they stop a pod (whatif/restarts.py), but a direct edit is not an operation. Only
 the Deployments of `deploy` and `database create` are guarded, so other manifests behave as in Kubernetes.
@@ -6,10 +6,12 @@ the Deployments of `deploy` and `database create` are guarded, so other manifest
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.network.request_holds import held_services
 from orchestr8.api.network.service import EndpointSlice
-from orchestr8.api.pods.matching import tolerates
+from orchestr8.api.pods.matching import repelling_taints, tolerates
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import UNSCHEDULABLE_TAINT
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
@@ -22,46 +24,47 @@ from orchestr8.master.state.object_state import is_active
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
 
-_CORDON = Taint(key=UNSCHEDULABLE_TAINT, effect="NoSchedule")
-
 
 def check_pod_can_return(view: View, deployment: Deployment) -> None:
-    """Raise Conflict if the edited Deployment would stop a serving pod that only a cordoned node can replace."""
+    """Raise Conflict if the edited Deployment would stop a serving pod whose only node would not take the next one."""
     name, namespace = deployment.metadata.name, deployment.metadata.namespace
     for pod in _outdated_pods(view, deployment):
         node = view.get(Node, "", pod.spec.node_name or "")
-        if node is not None and node.spec.unschedulable and _needs_node(view, deployment, node):
+        if node is not None and (taint := _find_obstacle(view, deployment, node, repelling_taints(node))):
+            state, remedy = "tainted", f"taint node {node.metadata.name} {taint.key}-"
+            if taint.key == UNSCHEDULABLE_TAINT:
+                state, remedy = "cordoned", f"uncordon {node.metadata.name}"
             raise Conflict(
                 f"deployment/{name} was not changed, because its pod would stop and could not start again: its volume "
-                f"is on a cordoned node. First run `orchestr8 uncordon {node.metadata.name}`, or accept an outage "
+                f"is on a {state} node. First run `orchestr8 {remedy}`, or accept an outage "
                 f"with `orchestr8 scale deployment/{name} -n {namespace} --replicas 0`"
             )
 
 
-def check_no_restart(view: View, node: Node) -> None:
-    """Raise Conflict if a cordon would keep a restarting pod from returning to the node."""
+def check_no_restart(view: View, old: Node, node: Node) -> None:
+    """Raise Conflict if a new cordon or taint would keep a restarting pod from returning to the node."""
     held = held_services(view.list(EndpointSlice))  # a hold expires, so a pod that never returns blocks nothing
-    for each in (each for each in view.list(Deployment) if _needs_node(view, each, node)):
+    added = repelling_taints(node) - repelling_taints(old)
+    for each in (each for each in view.list(Deployment) if _find_obstacle(view, each, node, added)):
         is_scheduled = any(is_active(pod) and pod.spec.node_name for pod in pods_of(view, each))
         is_awaited = (each.metadata.namespace, each.metadata.name) in held and not is_scheduled
         if is_awaited or _outdated_pods(view, each):
             name = node.metadata.name
             raise Conflict(
-                f"node/{name} was not cordoned, because a pod whose volume is only there is restarting, and could not "
+                f"node/{name} was not changed, because a pod whose volume is only there is restarting, and could not "
                 f"return. Try again in a few seconds, or stop the node's pods with `orchestr8 drain {name}`"
             )
 
 
-def _needs_node(view: View, deployment: Deployment, node: Node) -> bool:
-    """Return whether the Deployment is guarded, and a cordon of the node would leave it without a new pod."""
+def _find_obstacle(view: View, deployment: Deployment, node: Node, taints: Iterable[Taint]) -> Taint | None:
+    """Return one of the node's taints that would leave a guarded Deployment without a new pod."""
     spec, template = deployment.spec, deployment.spec.template.spec
     if deployment.metadata.labels.keys().isdisjoint((APPLICATION_LABEL, DATABASE_LABEL)):
-        return False
-    if not spec.replicas or spec.strategy is None or spec.strategy.type != "Recreate":
-        return False
-    if template.node_name or tolerates(template.tolerations, _CORDON):
-        return False
-    return is_pinned(view, Pod(metadata=deployment.metadata, spec=template), [node])
+        return None
+    if not spec.replicas or spec.strategy is None or spec.strategy.type != "Recreate" or template.node_name:
+        return None
+    taint = min((each for each in taints if not tolerates(template.tolerations, each)), key=str, default=None)
+    return taint if taint and is_pinned(view, Pod(metadata=deployment.metadata, spec=template), [node]) else None
 
 
 def _outdated_pods(view: View, deployment: Deployment) -> list[Pod]:

@@ -13,6 +13,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import Object
 from orchestr8.api.operation import UNDOING, Edit, Operation, operation_command
+from orchestr8.api.pods.matching import repelling_taints
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.validation.objects import with_current_defaults
 from orchestr8.api.workloads.daemon_set import DaemonSet
@@ -57,7 +58,7 @@ def check_edit(view: View, identity: Identity, old: Any, new: Any) -> None:
                 raise Conflict(_describe_refusal(view, identity, old, operation))
     if edits and view.stored_list("PersistentVolumeClaim", namespace or None):
         if "cordon" in edits:
-            check_no_restart(view, new)
+            check_no_restart(view, old, new)
         elif "spec" in edits and isinstance(new, Deployment):
             check_pod_can_return(view, new)
 
@@ -66,7 +67,7 @@ def _edits(old: Any, new: Any) -> Iterator[Edit]:
     if new is None:
         yield "delete"
     elif isinstance(old, Node):
-        if old.is_ready and new.spec.unschedulable and not old.spec.unschedulable:
+        if old.is_ready and repelling_taints(new) - repelling_taints(old):
             yield "cordon"
     elif new.spec != old.spec:
         before, after = (getattr(each.spec, "replicas", None) for each in (old, new))
