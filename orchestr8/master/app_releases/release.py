@@ -183,6 +183,7 @@ class _Release:
             stops_pods=stops_pods,
             was_available=was_available,
             is_new_site=is_new_site or not was_available,
+            planned_at=session.deps.clock.now(),
         )
         await store_state(session, self._state)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import enum
 
 import msgspec
@@ -45,6 +46,7 @@ class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
     stops_pods: bool
     was_available: bool
     is_new_site: bool
+    planned_at: dt.datetime | None = None  # earlier releases did not store it
     has_restore_point: bool = False
     template: Document | None = None
     site: Document | None = None

@@ -25,9 +25,11 @@ from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state
 from orchestr8.master.operations.requested import OperationRun, is_transient
 from orchestr8.master.status.operation_checks import describe_outages
-from orchestr8.master.storage.rollback.claims import snapshot_claims
+from orchestr8.master.storage.rollback import notes
+from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_claims
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
+_LIST_SECONDS = 5.0
 _RUNNING_AGAIN, _STILL_RUNNING = "The previous version is running again", "The previous version is still running"
 
 
@@ -46,7 +48,7 @@ async def undo_release(run: OperationRun) -> str:
     hosts = [rule.host or "" for rule in ingress.spec.rules] if ingress is not None else []
     has_migrated = state.runs_command and state.stage >= ReleaseStage.COMMAND_STARTED
     may_have_written = has_migrated or state.stage >= ReleaseStage.COMMAND_SUCCEEDED
-    outages = await describe_outages(run, _repair_command(session) if may_have_written else "", hosts)
+    outages = await describe_outages(run, await _repair_command(session, state) if may_have_written else "", hosts)
     if outages and outcome in (_RUNNING_AGAIN, _STILL_RUNNING):
         outcome = "The previous version is in place, but no longer works"
     data = "Changes of the release command to data remain" if has_migrated and state.has_restore_point else ""
@@ -56,14 +58,20 @@ async def undo_release(run: OperationRun) -> str:
     return ". ".join(filter(None, (outcome, data, describe_lost_options(session), outages)))
 
 
-def _repair_command(session: ReleaseSession) -> str:
-    """Return the command that restores the data. An application may also migrate when it starts."""
-    target = f"deploy/{session.name} -n {session.namespace}"
-    if not snapshot_claims(session.view, session.namespace)[0]:
+async def _repair_command(session: ReleaseSession, state: ReleaseState) -> str:
+    """Return the command that restores the data. An application may also migrate when it starts.
+
+    It names the point, because the default one changes with the next release.
+    """
+    name, claims = f"deployment/{session.name}", snapshot_claims(session.view, session.namespace)[0]
+    if not claims:
         return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fixed version"
-    if session.run.operation.status.served is None:  # the site was down before this release's restore point
-        return f"orchestr8 rollback {target} --to-point POINT  # the points: orchestr8 rollout history {target}"
-    return f"orchestr8 rollback {target} --with-data  # discards the writes since the release began"
+    listed, _ = await list_snapshots(session.deps, claims, _LIST_SECONDS)
+    since = state.planned_at or session.deps.clock.now()
+    snapshots = notes.with_notes(each for found in listed.values() for each in found)
+    own = (each for each in snapshots if each.note["workload"] == name and notes.taken_at(each) >= since)
+    point = f"--to-point {first.id}" if (first := min(own, key=notes.taken_at, default=None)) else "--with-data"
+    return f"orchestr8 rollback {name} -n {session.namespace} {point}  # discards the writes since the release began"
 
 
 def describe_lost_options(session: ReleaseSession) -> str:

@@ -15,12 +15,14 @@ from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.operation import (
     DATABASE_UPGRADE,
     FAILED,
+    MOVE,
     RESTORE,
     ROLLBACK,
     WARNING,
     WORK_FAILED,
     Operation,
     OperationFailure,
+    OperationSpec,
     ServedBefore,
     SiteOutage,
 )
@@ -28,16 +30,18 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.manifests.site_check import ProxyResult, is_answer, is_server_error
 from orchestr8.master.access.lost_requesters import is_cancelled
+from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.ingress.site_probe import probe_site
 from orchestr8.master.operations.objects import find_operation
-from orchestr8.master.operations.requested import OperationRun, OperationType
+from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.outages import is_working
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.releases import recorded_outages
+from orchestr8.master.storage.rollback.claims import snapshot_claims
 from orchestr8.master.storage.rollback.notes import WORKLOAD_TYPES
 from orchestr8.problems import subject_of
 from orchestr8.store.view import View
@@ -53,6 +57,8 @@ async def perform_and_confirm(kind: OperationType, run: OperationRun) -> None:
     """Run an operation that ends by storing its result and releasing its locks, and then finish it."""
     if run.operation.status.result is None:
         view, now = run.deps.store.view(), run.deps.clock.now()
+        if not run.is_committed:
+            _check_keeps_repair(view, run.operation)
         pods = _affected_pods(view, run.operation)
         workloads = {top_owner(view, pod) for pod in pods if is_working(pod, now)}
         await record_served(run, _dependent_hosts(view, run.operation.namespace, pods), workloads)
@@ -100,6 +106,8 @@ async def describe_outages(run: OperationRun, repair: str, known_hosts: Iterable
             ingress = _ingresses_by_host(deps.store.view(), namespace).get(host, "")
             remedy = repair or f"orchestr8 why ingress/{ingress} -n {namespace}  # and read the application's log"
             since = earlier[host].since if host in earlier else now
+            if host not in served.hosts:  # taking this change back would only return to the earlier outage
+                remedy = earlier[host].remedy
             outages.append(SiteOutage(host, ingress, f"it responds with {result}", remedy, since))
     if outages:
         await run.write(outages=outages)
@@ -107,6 +115,26 @@ async def describe_outages(run: OperationRun, repair: str, known_hosts: Iterable
         await end_outage(deps, namespace, host, keep=run.operation if is_server_error(results[host]) else None)
     sentences = [f"The site {each.host} is down: {each.cause}" for each in outages]
     return ". ".join([*sentences, f"To repair it: {outages[0].remedy}"]) if outages else ""
+
+
+def _check_keeps_repair(view: View, operation: Operation) -> None:
+    """A move or an upgrade leaves the restore points with the old volume, where no rollback finds them."""
+    spec, namespace = operation.spec, operation.namespace
+    if spec.type not in (MOVE, DATABASE_UPGRADE):
+        return
+    for each in operations_in(view, namespace):
+        for outage in (outage for outage in each.status.outages if outage.remedy.startswith("orchestr8 rollback ")):
+            if any(bound.claim.metadata.name == _claim_of(spec) for bound in snapshot_claims(view, namespace)[0]):
+                raise OperationFailed(
+                    f"nothing was changed, because the site {outage.host} is down, and claim {_claim_of(spec)} would "
+                    f"lose the restore point that repairs it. To give that up: orchestr8 delete operation {each.name} "
+                    f"-n {namespace}",
+                    outage.remedy,
+                )
+
+
+def _claim_of(spec: OperationSpec) -> str:
+    return str(spec.parameters.get("claim", "")) if spec.type == DATABASE_UPGRADE else spec.target
 
 
 async def _confirm(run: OperationRun) -> None:
@@ -215,8 +243,7 @@ def _affected_pods(view: View, operation: Operation) -> list[Pod]:
     if spec.type == ROLLBACK:  # of every volume in the namespace that has snapshots
         target = spec.target.replace("/", f" {operation.namespace}/")
         return [pod for pod in pods if claims_of(pod) or top_owner(view, pod) == target]
-    claim = spec.parameters.get("claim", "") if spec.type == DATABASE_UPGRADE else spec.target
-    return [pod for pod in pods if uses_claim(pod, claim)]
+    return [pod for pod in pods if uses_claim(pod, _claim_of(spec))]
 
 
 def _dependent_hosts(view: View, namespace: str, pods: Sequence[Pod]) -> list[str]:

@@ -43,6 +43,9 @@ def test_bad_migration_is_an_outage_until_the_printed_command_has_run(perform, a
         cluster = owner.cluster
         report = await cluster.fail(deploy(owner, app, "500", "breaks"))
         assert f"The site {app}.default.test is down: it responds with 500" in report and "running" not in report[-300:]
+        move = f"volume move {owner.claim('db')} --class local --stop-pods"
+        for line in (move, "database upgrade db --to 16"):
+            assert "would lose the restore point that repairs it" in await cluster.fail(line)
         await trio.sleep(60)
         (problem,) = await outages(owner)
         assert (problem["severity"], problem["outage"]) == ("failure", True) and problem["remedy"].split()[0] in report
@@ -65,8 +68,8 @@ def test_bad_migration_is_an_outage_until_the_printed_command_has_run(perform, a
 def test_second_bad_release_stays_one_outage_which_a_new_leader_ends(perform):
     async def story(owner):
         cluster = owner.cluster
-        await cluster.fail(deploy(owner, "shop", "500", "breaks"))
-        assert "--to-point POINT" in await cluster.fail(deploy(owner, "shop", "500", "breaks"))
+        reports = [await cluster.fail(deploy(owner, "shop", "500", "breaks")) for _ in range(2)]
+        assert len({re.search(r"--to-point (auto\S+)", each)[1] for each in reports}) == 1
         await cluster.kill_leader()
         await cluster.restart_masters()
         await trio.sleep(10)
