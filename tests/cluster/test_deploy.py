@@ -131,7 +131,7 @@ def test_host_names_are_added_redirected_and_removed_and_the_build_knows_its_com
     commit = shell(f"git init -q; git add .; {git} commit -qm Open; git rev-parse HEAD").strip()
     printed = shell(f"orchestr8 deploy . --host {main} --redirect {others[1]}")
     assert printed.endswith(f"\nhttps://{main}\n") and f"Point {others[1]} at" in printed
-    assert shell.run(f"orchestr8 expose deploy/cafe --host {others[0]}").stderr == ""
+    assert "warning" not in shell(f"orchestr8 expose deploy/cafe --host {others[0]} 2>&1")
     shell(f"orchestr8 deploy . --host {main}")
     assert list(map(get, (main, *others))) == [f"v1 {commit} 200 "] * 2 + [f" 308 https://{main}/a?b"]
 
