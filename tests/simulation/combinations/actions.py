@@ -88,8 +88,9 @@ def _says_down(report: str) -> bool:
     return "down" in re.findall(r"\w+", report)
 
 
-def _check_undo(owner: Owner, app: str, report: str) -> None:
-    report, site = " ".join(report.split()), owner.site(app)
+def _check_report(owner: Owner, version: Version, report: str) -> None:
+    report, site, app = " ".join(report.split()), owner.site(version.app), version.app
+    version.is_untried = "has no replicas" in report
     if "The previous version is" not in report or _says_down(report) or site.is_deleted:
         return
     if any(each.spec.type in (operations.RELEASE, operations.RESTORE) for each in owner.unfinished()):
@@ -105,7 +106,7 @@ async def deploy(owner: Owner, app: str, change: str) -> None:
     with _releasing(owner, app, change) as version:
         line = f"deploy --image {owner.images.publish(version)} --name {app}"
         result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
-    _check_undo(owner, app, result.output)
+    _check_report(owner, version, result.output)
 
 
 @action(CHANGES, weight=2)
@@ -124,7 +125,7 @@ async def push(owner: Owner, change: str) -> None:
         if release is not None and not release.is_finished:
             line = f"rollout follow {release.name}"
             result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
-            _check_undo(owner, "shop", result.output)
+            _check_report(owner, version, result.output)
 
 
 @action(("deploy", "expose"))
@@ -384,8 +385,16 @@ async def drain(owner: Owner, node: str, seconds: str) -> None:
 async def reboot(owner: Owner, node: str) -> None:
     worker = owner.world.workers[node]
     boot_id = worker.host.boot_id
+    # A repeated command follows the unfinished one, whose host may have rebooted already.
+    is_repeated = any(
+        each.spec.target == f"node/{node}" and each.spec.parameters.get("reboot") for each in owner.unfinished()
+    )
+
+    def has_rebooted() -> bool:
+        return (is_repeated or worker.host.boot_id != boot_id) and worker.running
+
     with _emptying(owner, node):
-        await owner.expect(f"drain {node} --reboot", lambda: worker.host.boot_id != boot_id and worker.running, "Drain")
+        await owner.expect(f"drain {node} --reboot", has_rebooted, "Drain")
         await owner.wait_until(lambda: node not in _cordoned(owner), seconds=120)
 
 

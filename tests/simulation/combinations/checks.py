@@ -28,7 +28,7 @@ _RED_SECONDS = 240  # an error rate counts as high after three minutes
 async def check_end(owner: Owner) -> None:
     """Check the cluster after the last command has returned."""
     await owner.wait_until(lambda: not owner.unfinished(), _RECOVERY_SECONDS)
-    if broken := [each for each in owner.live_sites() if owner.has_risked_schema and not owner.suits_schema(each)]:
+    if broken := [each for each in owner.live_sites() if _is_broken_by_owner(owner, each)]:
         await _check_status(owner, down=broken)
         await _migrate_again(owner, broken)
     if down := await _find_down_sites(owner):
@@ -39,6 +39,12 @@ async def check_end(owner: Owner) -> None:
             owner.report(f"left behind: {kind}", name)
     await _check_status(owner, down)
     _check_writes(owner)
+
+
+def _is_broken_by_owner(owner: Owner, site: Site) -> bool:
+    version = owner.version(site.app, site.namespace)
+    has_untried_flaw = version is not None and version.is_untried and bool(version.flaw)
+    return has_untried_flaw or (owner.has_risked_schema and not owner.suits_schema(site))
 
 
 async def _migrate_again(owner: Owner, sites: list[Site]) -> None:

@@ -43,6 +43,7 @@ class Version:
     flaw: str = ""
     drops_columns: bool = False
     has_started: bool = False
+    is_untried: bool = False  # it was released while the application was scaled to zero
 
     @property
     def column_line(self) -> str:

@@ -24,6 +24,9 @@ SCENARIOS = [
     "seed=1 copy=2; 0s scale wiki 0 5; 1s deploy wiki crash",  # a site that starts during a release is not restored
     "seed=1 copy=15; 0s back-up shop; 4s back-up shop",  # a backup reports the result of one that began earlier
     "seed=25 copy=25; 0s move db; 5s taint w2 90; 0s taint w1 90",  # a taint keeps a moved pod from starting
+    "seed=1 copy=2; 0s deploy wiki adds; 9w delete-pod db",  # a migration loses its database to a deletion
+    "seed=1 copy=2; 0s scale wiki 0 20; 1s deploy wiki 500",  # a bad version without pods is the owner's to repair
+    "seed=1 copy=2; 0s reboot w2; 8s reboot w2",  # a repeated command follows the reboot that is under way
 ]
 
 

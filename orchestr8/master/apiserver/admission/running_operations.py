@@ -11,9 +11,10 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.meta import Object
+from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.operation import UNDOING, Edit, Operation, operation_command
 from orchestr8.api.pods.matching import repelling_taints
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.validation.objects import with_current_defaults
 from orchestr8.api.workloads.daemon_set import DaemonSet
@@ -44,23 +45,42 @@ def check_running_operations(request: AdmissionRequest) -> tuple[str, ...]:
 
 def check_edit(view: View, identity: Identity, old: Any, new: Any) -> None:
     """Raise Conflict if the change would break an operation or a restart. ``new`` is None for a deletion."""
-    if not isinstance(old, _GUARDED_TYPES) or ACTING_OPERATION in identity.extra:
+    if ACTING_OPERATION in identity.extra:
+        return
+    if isinstance(old, Pod) and new is None and old.is_ready and old.metadata.deletion_timestamp is None:
+        _check_uses(view, identity, old, _workload_of(view, old), {"stop"})
+    if not isinstance(old, _GUARDED_TYPES):
         return
     namespace, name = old.metadata.namespace, old.metadata.name
     if _is_rollback(view, old, new):  # a release that is still building or waiting would overwrite it too
         check_no_release(view, namespace, name)
     edits = set(_edits(old, new))
-    for operation in unfinished_requests(view, namespace or None) if edits else ():
-        if operation.spec.cancel and operation.status.phase == UNDOING:
-            continue  # an undo is retried forever, and may need an edit in order to succeed
-        for use in operation.status.uses or ():
-            if (use.kind, use.name) == (old.kind, name) and not edits.isdisjoint(use.forbids):
-                raise Conflict(_describe_refusal(view, identity, old, operation))
+    if edits:
+        _check_uses(view, identity, old, old, edits)
     if edits and view.stored_list("PersistentVolumeClaim", namespace or None):
         if "cordon" in edits:
             check_no_restart(view, old, new)
         elif "spec" in edits and isinstance(new, Deployment):
             check_pod_can_return(view, new)
+
+
+def _check_uses(view: View, identity: Identity, edited: Object, used: Object, edits: set[Edit]) -> None:
+    """``used`` is the edited object, or the workload that it belongs to."""
+    for operation in unfinished_requests(view, used.metadata.namespace or None):
+        if operation.spec.cancel and operation.status.phase == UNDOING:
+            continue  # an undo is retried forever, and may need an edit in order to succeed
+        for use in operation.status.uses or ():
+            if (use.kind, use.name) == (used.kind, used.metadata.name) and not edits.isdisjoint(use.forbids):
+                raise Conflict(_describe_refusal(view, identity, edited, operation))
+
+
+def _workload_of(view: View, obj: Object) -> Object:
+    """Return the Deployment, StatefulSet or DaemonSet of a pod, or else the object itself."""
+    owner = controller_of(obj)
+    stored = view.stored(owner.kind, obj.metadata.namespace, owner.name) if owner is not None else None
+    if stored is None:
+        return obj
+    return _workload_of(view, stored.obj) if isinstance(obj, Pod) and isinstance(stored.obj, ReplicaSet) else stored.obj
 
 
 def _edits(old: Any, new: Any) -> Iterator[Edit]:
