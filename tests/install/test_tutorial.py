@@ -57,6 +57,7 @@ def test_commands_of_the_tutorial(printed: str) -> None:
 
 def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> None:
     host, commands = shop.hosts["m1"], shop.recovery_commands("master init")
+    host.type("orchestr8 volume backup db-postgres18")  # the restore's check of the site has counted as a visit
     shop.wait_for_backups(host)
     shop.wipe("m1")
     assert "serving https://shop.example.org" in shop.run(host, commands)
