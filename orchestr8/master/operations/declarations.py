@@ -12,7 +12,6 @@ from contextlib import suppress
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.meta import Object
 from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, NEEDS, NODE, STOPS, Edit, Operation, Use
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.backup_policy import COMMAND
@@ -20,7 +19,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.daemon_set import DaemonSet
-from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.app_release import ReleaseRequest
@@ -29,6 +28,7 @@ from orchestr8.manifests.application_update import object_names
 from orchestr8.manifests.databases.engines import POSTGRES
 from orchestr8.manifests.databases.objects import DATABASE_LABEL, claim_name
 from orchestr8.master.operations.concealment import reveal
+from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.view import View
 
@@ -118,13 +118,6 @@ def declare_drain(view: View, operation: Operation) -> Iterator[Use]:
     if parameters.get("reboot"):
         yield Use(CLUSTER, _REBOOTS, CHANGES)
     yield from (Use(NODE, name, STOPS) for name in (nodes[:1] if parameters.get("reboot") else nodes))
-
-
-def pods_of(view: View, owner: Object) -> list[Pod]:
-    """Return the unfinished pods of a workload or an operation."""
-    owned = view.owned_by(owner.metadata)
-    owned += [pod for each in owned if isinstance(each, ReplicaSet) for pod in view.owned_by(each.metadata)]
-    return [each for each in owned if isinstance(each, Pod) and not each.has_finished]
 
 
 class _Scope:

@@ -69,13 +69,13 @@ from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.arbiter import BUILD, POLL_SECONDS, Arbiter, is_holder
 from orchestr8.master.operations.conflicts import Blocker
-from orchestr8.master.operations.declarations import pods_of
 from orchestr8.master.operations.objects import find_operation, predates_restore, progress_fields, status_step
 from orchestr8.master.operations.output import with_lines
 from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.object_state import pods_of
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View

@@ -9,9 +9,17 @@ from orchestr8.api import kinds
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.store.view import View
 
 _LEVEL_POLL_SECONDS = 1
+
+
+def pods_of(view: View, owner: Object) -> list[Pod]:
+    """Return the unfinished pods of a workload or an operation."""
+    owned = view.owned_by(owner.metadata)
+    owned += [pod for each in owned if isinstance(each, ReplicaSet) for pod in view.owned_by(each.metadata)]
+    return [each for each in owned if isinstance(each, Pod) and not each.has_finished]
 
 
 def is_active(pod: Pod) -> bool:

@@ -19,8 +19,7 @@ from orchestr8.errors import Conflict
 from orchestr8.manifests.application import APPLICATION_LABEL
 from orchestr8.manifests.databases.objects import DATABASE_LABEL
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
-from orchestr8.master.operations.declarations import pods_of
-from orchestr8.master.state.object_state import is_active
+from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
 

@@ -58,7 +58,7 @@ def check_edit(view: View, identity: Identity, old: Any, new: Any) -> None:
     if edits:
         _check_uses(view, identity, old, old, edits)
     if edits and view.stored_list("PersistentVolumeClaim", namespace or None):
-        if "cordon" in edits:
+        if "cordon" in edits and isinstance(old, Node):
             check_no_restart(view, old, new)
         elif "spec" in edits and isinstance(new, Deployment):
             check_pod_can_return(view, new)
