@@ -355,9 +355,9 @@ def _emptying(owner: Owner, node: str) -> contextlib.AbstractContextManager[None
 
 @action(NODES, ("5", "20", "90"), weight=3)  # a hold hides the effects of the shorter ones
 async def cordon(owner: Owner, node: str, seconds: str) -> None:
-    await owner.attempt(f"cordon {node}")
-    await trio.sleep(int(seconds))
-    await owner.insist(f"uncordon {node}")
+    if not (await owner.attempt(f"cordon {node}")).exit_code or owner.has_crashed:
+        await trio.sleep(int(seconds))
+        await owner.insist(f"uncordon {node}")
 
 
 @action(NODES, ("5", "20", "90"))
@@ -409,7 +409,7 @@ async def open_window(owner: Owner, node: str) -> None:
         await owner.insist(f"cluster maintenance set '{now:%a %H:%M}-{now + dt.timedelta(hours=1):%H:%M}'")
         if not await owner.wait_until(lambda: host.boot_id != boot_id, seconds=240) and not owner.has_crashed:
             drains = [each for each in operations_in(owner.cluster.view) if each.spec.type == "Drain"]
-            if not owner.has_cancelled:
+            if not owner.has_cancelled and not any("was uncordoned" in each.status.message for each in drains):
                 owner.report("needs a person: the window did not reboot", "; ".join(d.status.message for d in drains))
         await owner.wait_for_operations()
 

@@ -65,7 +65,7 @@ async def _check_status(owner: Owner, down: list[Site]) -> None:
     deadline = trio.current_time() + (_RED_SECONDS if down else _GREEN_SECONDS)
     while True:
         problems = json.loads((await owner.cluster.attempt_once("status -o json")).stdout)["problems"]
-        failures = [each for each in problems if each["severity"] == FAILURE]
+        failures = [each for each in problems if each["severity"] == FAILURE and not _is_ended_window(each)]
         if bool(failures) == bool(down):
             return
         if trio.current_time() >= deadline:
@@ -76,6 +76,11 @@ async def _check_status(owner: Owner, down: list[Site]) -> None:
     else:
         causes = "; ".join(f"{each['hurts']}: {each['cause']}" for each in failures)
         owner.report(f"untrue status: {failures[0]['reason']}, but every site answers", causes)
+
+
+def _is_ended_window(problem: dict) -> bool:
+    """The owner has uncordoned a node during its turn. The alert about that is true, but concerns no site."""
+    return problem["reason"] == "RebootFailed" and "was uncordoned, which ends its drain" in problem["cause"]
 
 
 def _find_leftovers(owner: Owner) -> Iterator[tuple[str, str]]:
