@@ -391,7 +391,7 @@ async def reboot(owner: Owner, node: str) -> None:
     )
 
     def has_rebooted() -> bool:
-        return (is_repeated or worker.host.boot_id != boot_id) and worker.running
+        return (is_repeated or worker.host.boot_id != boot_id) and (worker.running or owner.has_crashed)
 
     with _emptying(owner, node):
         await owner.expect(f"drain {node} --reboot", has_rebooted, "Drain")
