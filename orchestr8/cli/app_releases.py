@@ -1,4 +1,4 @@
-"""Start the release of an application (master/app_releases/), follow it, and print where it is served."""
+"""Start the release of an application (master/applications/), follow it, and print where it is served."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import msgspec
 
 from orchestr8 import __version__
 from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
+from orchestr8.applications.objects import Document
+from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
-from orchestr8.manifests.app_release import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
-from orchestr8.manifests.application import Document
 from orchestr8.util.programs import run_program
 from orchestr8.util.terminal_text import sanitized
 

@@ -6,16 +6,16 @@ import dataclasses
 from collections.abc import Mapping
 
 from orchestr8.api.images.builds import ImageHealthCheck
+from orchestr8.applications.health import use_health_check
+from orchestr8.applications.hosts import HostChange, updated_ingress
+from orchestr8.applications.objects import PORT_NAME, ROLLING_UPDATE, https_ingress, readiness_probes
+from orchestr8.applications.update import writable_volumes
 from orchestr8.compose import values
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import annotation, service_of
 from orchestr8.compose.objects import PROJECT_LABEL, Object, filled, labels, new_object, object_name
 from orchestr8.compose.project import Project, Service
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.manifests.application import PORT_NAME, ROLLING_UPDATE, https_ingress, readiness_probes
-from orchestr8.manifests.application_health import use_health_check
-from orchestr8.manifests.application_hosts import HostChange, updated_ingress
-from orchestr8.manifests.application_update import writable_volumes
 
 _BACKEND = "compose.orchestr8.io/backend"  # on the Ingress's Service: the Compose service that it selects
 _DECLARED = "compose.orchestr8.io/backend-ports"  # its ports in the file; the chosen port is kept until they change

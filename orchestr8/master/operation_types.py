@@ -6,8 +6,8 @@ from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
 from orchestr8.api.operation import DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, ROLLBACK
-from orchestr8.master.app_releases.release import perform_release
-from orchestr8.master.app_releases.undo import undo_release
+from orchestr8.master.applications.release import perform_release
+from orchestr8.master.applications.undo import undo_release
 from orchestr8.master.clones.operation import perform_clone, undo_clone
 from orchestr8.master.clones.request import CLONE
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade

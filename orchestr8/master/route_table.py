@@ -6,7 +6,7 @@ import functools
 from collections.abc import Mapping
 
 from orchestr8.master.apiserver.deps import AdminRoute, OwnRoute
-from orchestr8.master.app_releases import route as app_releases
+from orchestr8.master.applications import route as app_releases
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.clones import route as clones
 from orchestr8.master.dashboard import edit, join_token, live

@@ -77,8 +77,8 @@ AREAS = {
     ),
     "certificates": Area("master/ingress/acme cli/verbs/cert_dns.py", "install/test_dns_certificates.py"),
     "releases": Area(
-        "master/app_releases master/operations cli/deployment cli/app_releases.py cli/release_source.py "
-        "cli/verbs/deploy.py cli/verbs/expose.py cli/verbs/rollback.py manifests/*.py "
+        "master/applications master/operations cli/deployment cli/app_releases.py cli/release_source.py "
+        "cli/verbs/deploy.py cli/verbs/expose.py cli/verbs/rollback.py applications/*.py manifests/*.py "
         "master/status/operation_checks.py",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/test_app_releases.py "
         "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
@@ -112,11 +112,11 @@ AREAS = {
         "cluster/data/test_schedule.py",
     ),
     "databases": Area(
-        "master/clones master/databases manifests/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
+        "master/clones master/databases applications/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
         "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py "
-        "integration/manifests/databases cluster/data/test_superuser.py simulation/combinations",
+        "integration/applications/databases cluster/data/test_superuser.py simulation/combinations",
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",

@@ -19,7 +19,7 @@ REVIEWED = {
     "api/images/dockerfile/ignore_rules.py:_parse_token": "one character class, without repetition",
     "cli/builds/compose.py:keep_built_images": "DNS labels, in the user's own command",
     "doctor/facts.py:_parse_version_after": "callers pass literal prefixes",
-    "manifests/databases/upgrade.py:values": "callers pass literal keys and patterns",
+    "applications/databases/upgrade.py:values": "callers pass literal keys and patterns",
     "master/ingress/classic/guards.py:_restricting_directive": "the caller passes literal separators",
     "master/sources/git.py:_newest_reference": "a tag has at most one *, and a name at most 600 characters",
     "master/sources/render/generated.py:_renamed": "escaped alternatives, in the limited child process",

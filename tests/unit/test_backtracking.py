@@ -6,8 +6,8 @@ from orchestr8.api.cel.library.pattern_width import pattern_width
 from orchestr8.api.cel.library.patterns import compile_pattern
 from orchestr8.api.machinery import jsonpath, selectors
 from orchestr8.api.validation import ratcheting
+from orchestr8.applications.origin import repository_name
 from orchestr8.errors import BadRequest
-from orchestr8.manifests.application_origin import repository_name
 from orchestr8.master.controllers.cleanup import built_images
 from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.status.problems import failed_writes

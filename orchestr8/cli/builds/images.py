@@ -12,6 +12,14 @@ from orchestr8 import limits
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, ImageDetails
 from orchestr8.api.images.loaded_image import PRIVATE_TO
 from orchestr8.api.images.names import InvalidImageName, complete
+from orchestr8.applications.build_objects import (
+    STAYS_SHARED,
+    build_inputs_digest,
+    built_image_object,
+    built_object_name,
+)
+from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
+from orchestr8.applications.release_request import PendingBuild
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import (
     LOADED_IMAGES,
@@ -31,9 +39,6 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
 from orchestr8.errors import AlreadyExists, BadRequest, Forbidden, NotFound
-from orchestr8.manifests.app_release import PendingBuild
-from orchestr8.manifests.build_objects import STAYS_SHARED, build_inputs_digest, built_image_object, built_object_name
-from orchestr8.manifests.build_placement import CannotBuild, choose_architecture, choose_node
 
 __all__ = ["BuildRequest", "BuiltImage", "build_image", "find_last_build", "prepare_image"]
 

@@ -15,6 +15,8 @@ from msgspec.structs import replace
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import BuildEvent, BuildParams, BuildResult
+from orchestr8.applications.build_objects import BUILD_POD_HINT, build_pod
+from orchestr8.applications.build_placement import upgrade_needed
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import ImagePaths, upload_blobs
 from orchestr8.cli.builds.request import BuildRequest
@@ -24,8 +26,6 @@ from orchestr8.cli.failures import Failure
 from orchestr8.client.image_archive import Part
 from orchestr8.compose.objects import Object
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.manifests.build_objects import BUILD_POD_HINT, build_pod
-from orchestr8.manifests.build_placement import upgrade_needed
 from orchestr8.util.build_output import BuildOutput
 
 

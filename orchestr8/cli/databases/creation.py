@@ -5,6 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from orchestr8.api.storage.volume import LOCAL_CLASS
+from orchestr8.applications.databases.engines import ENGINES, POSTGRES
+from orchestr8.applications.databases.objects import (
+    DATABASE_LABEL,
+    OLDEST_POSTGRES,
+    DatabaseRequest,
+    check_no_claim,
+    check_request,
+    claim_name,
+    database_objects,
+    object_names,
+)
+from orchestr8.applications.update import CLAIM
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.databases.lookup import DATABASES_PATH, workloads_using
 from orchestr8.cli.deployment.deleted_data import IGNORE, choose_data, create_with_data, warn_if_not_restored
@@ -17,18 +29,6 @@ from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.earlier_data import find_earlier_data
 from orchestr8.cli.verbs.rollout import wait_rolled_out
 from orchestr8.errors import Invalid, Orchestr8Error
-from orchestr8.manifests.application_update import CLAIM
-from orchestr8.manifests.databases.engines import ENGINES, POSTGRES
-from orchestr8.manifests.databases.objects import (
-    DATABASE_LABEL,
-    OLDEST_POSTGRES,
-    DatabaseRequest,
-    check_no_claim,
-    check_request,
-    claim_name,
-    database_objects,
-    object_names,
-)
 
 
 def create_database(

@@ -8,12 +8,12 @@ from contextlib import suppress
 import click
 
 from orchestr8.api.validation import syntax
+from orchestr8.applications.databases.objects import Database
+from orchestr8.applications.variables import variable_references
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import read_objects
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.errors import Forbidden
-from orchestr8.manifests.application_variables import variable_references
-from orchestr8.manifests.databases.objects import Database
 
 DATABASES_PATH = "/orchestr8/v1/databases"
 

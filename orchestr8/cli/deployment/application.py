@@ -11,6 +11,21 @@ from msgspec.structs import replace
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.facts import ApplicationFacts, ImageFacts
+from orchestr8.applications.hosts import HostChange, main_host
+from orchestr8.applications.objects import APPLICATION_LABEL, Application, Document, check_application
+from orchestr8.applications.release_request import (
+    PORT_HINT,
+    ReleaseRequest,
+    plan_warnings,
+    port_problem,
+    release_objects,
+)
+from orchestr8.applications.update import (
+    CLAIM,
+    object_names,
+)
+from orchestr8.applications.variables import new_secrets
 from orchestr8.cli.app_releases import find_releasing_master, run_release
 from orchestr8.cli.builds.distribution import LOADED_IMAGES
 from orchestr8.cli.builds.images import BuildRequest, build_image, prepare_image
@@ -26,21 +41,6 @@ from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid
-from orchestr8.manifests.app_release import (
-    PORT_HINT,
-    ReleaseRequest,
-    plan_warnings,
-    port_problem,
-    release_objects,
-)
-from orchestr8.manifests.application import APPLICATION_LABEL, Application, Document, check_application
-from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
-from orchestr8.manifests.application_hosts import HostChange, main_host
-from orchestr8.manifests.application_update import (
-    CLAIM,
-    object_names,
-)
-from orchestr8.manifests.application_variables import new_secrets
 from orchestr8.manifests.export import as_manifest
 
 _ANY_PORT = 80  # stands in for the image's port until the image is built

@@ -12,6 +12,7 @@ import msgspec
 
 from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.api.operation import CANCELLED
+from orchestr8.applications.git_release import FollowRequest, SecretKey
 from orchestr8.cli.app_releases import RELEASES_PATH, print_release
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
@@ -19,7 +20,6 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.sources import Source, find_source, wait_for_answer, webhook_url
 from orchestr8.errors import Orchestr8Error
-from orchestr8.manifests.git_release import FollowRequest, SecretKey
 from orchestr8.util.terminal_text import sanitized
 
 _ANSWER_SECONDS = 180.0

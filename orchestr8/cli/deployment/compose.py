@@ -12,6 +12,10 @@ from pathlib import Path
 import click
 
 from orchestr8.api.images.builds import ImageHealthCheck
+from orchestr8.applications.hosts import HostChange, host_warnings, ingress_hosts, main_host
+from orchestr8.applications.objects import ApplicationOrigin
+from orchestr8.applications.origin import check_same_origin, record_origin, recorded_origin
+from orchestr8.applications.update import check_not_deleted
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
@@ -34,10 +38,6 @@ from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project, load_files, read_local
 from orchestr8.compose.storage import BindSources
-from orchestr8.manifests.application import ApplicationOrigin
-from orchestr8.manifests.application_hosts import HostChange, host_warnings, ingress_hosts, main_host
-from orchestr8.manifests.application_origin import check_same_origin, record_origin, recorded_origin
-from orchestr8.manifests.application_update import check_not_deleted
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

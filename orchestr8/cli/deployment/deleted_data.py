@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import click
 
+from orchestr8.applications.update import CLAIM
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import reference
 from orchestr8.cli.display import output
@@ -18,7 +19,6 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.volumes.common import claim_path, run_with_progress
 from orchestr8.compose.objects import claims_in
 from orchestr8.errors import Conflict, NotFound, Orchestr8Error
-from orchestr8.manifests.application_update import CLAIM
 from orchestr8.util.terminal_text import sanitized
 
 RESTORE, IGNORE = "restore", "ignore"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from orchestr8.applications.objects import Application, Document
+from orchestr8.applications.variables import env_file_options, remembered_env_files
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.env_files import read_env_files
-from orchestr8.manifests.application import Application, Document
-from orchestr8.manifests.application_variables import env_file_options, remembered_env_files
 from orchestr8.util.terminal_text import sanitized
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 
+from orchestr8.applications.facts import ApplicationFacts, ImageFacts
+from orchestr8.applications.objects import APPLICATION_LABEL, Application, Document
+from orchestr8.applications.variables import sources_to_read
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import read_objects
 from orchestr8.cli.display import output
 from orchestr8.errors import Forbidden
-from orchestr8.manifests.application import APPLICATION_LABEL, Application, Document
-from orchestr8.manifests.application_facts import ApplicationFacts, ImageFacts
-from orchestr8.manifests.application_variables import sources_to_read
 
 
 def read_facts(cluster: Cluster, app: Application, live: Document | None, image: ImageFacts | None) -> ApplicationFacts:

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import click
 
+from orchestr8.applications.hosts import HostChange, main_host, opened_hosts
+from orchestr8.applications.objects import Document, host_problem, normalize_host, repeated_host
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.failures import Failure
-from orchestr8.manifests.application import Document, host_problem, normalize_host, repeated_host
-from orchestr8.manifests.application_hosts import HostChange, main_host, opened_hosts
 
 redirect_option = click.option(
     "--redirect", multiple=True, metavar="HOSTNAME", help="Redirect this host name to the main one."

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
-from orchestr8.manifests.application import ApplicationOrigin
-from orchestr8.manifests.application_origin import dockerfile_name, repository_name
+from orchestr8.applications.objects import ApplicationOrigin
+from orchestr8.applications.origin import dockerfile_name, repository_name
 from orchestr8.util.programs import run_program
 
 _GIT_SECONDS = 10.0

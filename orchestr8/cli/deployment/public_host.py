@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
+from orchestr8.applications.objects import Document
+from orchestr8.applications.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY, WAKE_PATH, public_ingress
 from orchestr8.cli.app_releases import find_releasing_master
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.site import HttpsSite
@@ -16,8 +18,6 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import NotFound
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY, WAKE_PATH, public_ingress
 
 _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
 _NAMES = {"Secret": PUBLIC_NAME, "Ingress": PUBLIC_NAME}

@@ -9,13 +9,13 @@ from typing import TextIO
 
 import msgspec
 
+from orchestr8.applications.objects import Document
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.rollouts import PodProblemFinder
 from orchestr8.cli.verbs.why import print_log
 from orchestr8.errors import Orchestr8Error
-from orchestr8.manifests.application import Document
 from orchestr8.problems import CrashLog
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.machinery.conditions import document_has_finished
+from orchestr8.applications.health import HEALTH_CHECK, unhealthy_after_seconds
 from orchestr8.cli.builds.request import BuiltImage
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
@@ -16,7 +17,6 @@ from orchestr8.compose.frontend import Frontend, serving_ports
 from orchestr8.compose.live import LiveContainer, annotation, containers_of, service_of
 from orchestr8.compose.objects import label_value
 from orchestr8.compose.project import Project
-from orchestr8.manifests.application_health import HEALTH_CHECK, unhealthy_after_seconds
 
 _POLL_SECONDS = 0.3
 _STABLE_SECONDS = 3.0  # without a probe, a container that crashes at its start is ready for a moment

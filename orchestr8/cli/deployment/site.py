@@ -12,6 +12,9 @@ from itertools import compress, starmap
 from urllib.parse import quote, urlsplit
 
 from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.applications import site_check
+from orchestr8.applications.objects import Document, host_problem, normalize_host
+from orchestr8.applications.site_check import UNREACHABLE, ProxyResult, SiteObstacle
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -19,9 +22,6 @@ from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import with_query
 from orchestr8.errors import Forbidden, NotFound, OlderMasters, Orchestr8Error
-from orchestr8.manifests import site_check
-from orchestr8.manifests.application import Document, host_problem, normalize_host
-from orchestr8.manifests.site_check import UNREACHABLE, ProxyResult, SiteObstacle
 
 _POLL_SECONDS = 0.2
 _CONNECT_SECONDS = 2.0

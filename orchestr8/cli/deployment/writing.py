@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from orchestr8.applications.objects import Document
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.client.resources import with_query
 from orchestr8.compose.objects import API_VERSIONS
 from orchestr8.errors import Forbidden, NotFound
-from orchestr8.manifests.application import Document
 from orchestr8.manifests.export import as_manifest
 from orchestr8.util.retries import Attempts
 

@@ -12,6 +12,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import round_size
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
+from orchestr8.applications.build_objects import RESTRICTED_CONTEXT
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
@@ -22,7 +23,6 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.live import annotation
 from orchestr8.compose.objects import Object, claims_in, new_object
 from orchestr8.errors import NotFound
-from orchestr8.manifests.build_objects import RESTRICTED_CONTEXT
 
 _CONFLICT = 4
 _POLL_SECONDS = 0.2

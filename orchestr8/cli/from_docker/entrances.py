@@ -14,6 +14,7 @@ from functools import partial
 from http import HTTPStatus
 
 from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.applications import site_check
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.display import output
@@ -27,7 +28,6 @@ from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.compose.from_docker.traefik import TraefikRoute
 from orchestr8.compose.live import service_of
 from orchestr8.compose.objects import SERVICE_LABEL, Object
-from orchestr8.manifests import site_check
 
 _POLL_SECONDS = 0.1
 _CONNECT_SECONDS = 1.0

@@ -6,6 +6,7 @@ import contextlib
 import time
 
 from orchestr8.api.images.loaded_image import LOADED, PRIVATE_TO, PUBLIC_LAYERS
+from orchestr8.applications.build_objects import short_digest
 from orchestr8.cli.builds.distribution import LOADED_IMAGES, node_reports, upload_blobs, wait_for_nodes
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
@@ -17,7 +18,6 @@ from orchestr8.compose.from_docker.containers import DockerImage
 from orchestr8.config import STATE_DIR
 from orchestr8.errors import NotFound
 from orchestr8.limits import BUILD_SECONDS
-from orchestr8.manifests.build_objects import short_digest
 from orchestr8.util.trees import temporary_directory
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from orchestr8.applications.site_check import check_host_is_free
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -19,7 +20,6 @@ from orchestr8.compose.objects import Notes, Object, label_value, object_name
 from orchestr8.compose.pods import pod_groups
 from orchestr8.compose.project import Project
 from orchestr8.manifests.manifest_text import ManifestError
-from orchestr8.manifests.site_check import check_host_is_free
 
 _CONFLICT = 4
 _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")

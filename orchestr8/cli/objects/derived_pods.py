@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import click
 
+from orchestr8.applications.followers import FOLLOWS, derived_template, omitted_mounts
+from orchestr8.applications.objects import Document
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.errors import BadRequest
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.application_followers import FOLLOWS, derived_template, omitted_mounts
 
 from_option = click.option("--from", "source", metavar="deploy/NAME", help="Use this Deployment's image and variables.")
 

@@ -9,6 +9,14 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.applications.databases.objects import (
+    CONTAINER,
+    DATABASE_LABEL,
+    REPLICATED_CLASS,
+    Database,
+    DatabaseRequest,
+)
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.databases.creation import create_database
 from orchestr8.cli.databases.lookup import DATABASES_PATH, check_name, find_database, workloads_using
@@ -25,14 +33,6 @@ from orchestr8.cli.verbs.exec import attach_terminal, exec_path
 from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.errors import Forbidden, NotFound
-from orchestr8.manifests.databases.engines import ENGINES
-from orchestr8.manifests.databases.objects import (
-    CONTAINER,
-    DATABASE_LABEL,
-    REPLICATED_CLASS,
-    Database,
-    DatabaseRequest,
-)
 
 _NAME_ARGUMENT = click.argument("name", metavar="NAME", shell_complete=complete_names("deployments"))
 _PLURALS = ("deployments", "services", "persistentvolumeclaims", "secrets", "networkpolicies")

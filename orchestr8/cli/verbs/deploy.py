@@ -12,6 +12,9 @@ from msgspec.structs import replace
 
 from orchestr8 import limits
 from orchestr8.api.images.names import InvalidImageName, parse
+from orchestr8.applications.git_release import DEFAULT_PREVIEWS, PREVIEWS_MAX, FollowRequest, GitBuild, GitLocation
+from orchestr8.applications.objects import Application, ApplicationOrigin, ApplicationVolume
+from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
 from orchestr8.cli.builds.secrets import read_build_secrets
@@ -29,9 +32,6 @@ from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.cli.sources import default_source_name
 from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.compose.objects import object_name
-from orchestr8.manifests.app_release import ReleaseRequest
-from orchestr8.manifests.application import Application, ApplicationOrigin, ApplicationVolume
-from orchestr8.manifests.git_release import DEFAULT_PREVIEWS, PREVIEWS_MAX, FollowRequest, GitBuild, GitLocation
 
 _BUILD_OPTIONS = ("build_arg", "build_secret", "target")
 _BRANCH_OPTIONS = ("branch", "path", "secret", "every", "previews", "max_previews")

@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from orchestr8.applications.hosts import HostChange, host_warnings, main_host, updated_ingress
+from orchestr8.applications.objects import APPLICATION_LABEL, USE_CLUSTER_CA, https_ingress
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.deployment.hosts import checked_sites, parse_hosts, redirect_option
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
@@ -20,8 +22,6 @@ from orchestr8.cli.objects.selection import SelectionOptions, with_file_selectio
 from orchestr8.cli.options import parse_map
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.manifests.application import APPLICATION_LABEL, USE_CLUSTER_CA, https_ingress
-from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host, updated_ingress
 
 Document = dict[str, Any]
 Port = tuple[int, str]  # number and protocol

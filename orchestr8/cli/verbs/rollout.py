@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.cli import revision_picker
 from orchestr8.cli.app_releases import check_no_release
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
@@ -31,7 +32,6 @@ from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.rollback import roll_back_with_data
 from orchestr8.errors import BadRequest, Forbidden, NotFound
-from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _POLL_SECONDS = 0.2

@@ -10,6 +10,9 @@ from collections.abc import Callable, Iterator
 
 import click
 
+from orchestr8.applications.followers import FOLLOWS
+from orchestr8.applications.objects import APPLICATION_LABEL, Document
+from orchestr8.applications.variables import variable_references, variable_sources
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
@@ -19,9 +22,6 @@ from orchestr8.cli.options import parse_changes
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Forbidden, NotFound
-from orchestr8.manifests.application import APPLICATION_LABEL, Document
-from orchestr8.manifests.application_followers import FOLLOWS
-from orchestr8.manifests.application_variables import variable_references, variable_sources
 
 
 @click.command(

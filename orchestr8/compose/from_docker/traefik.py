@@ -13,6 +13,7 @@ import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from orchestr8.applications.objects import HTTP_ONLY, INGRESS_CLASS, LITERAL_PATHS, STRIP_PREFIX, USE_CLUSTER_CA
 from orchestr8.compose.from_docker.traefik_config import items
 from orchestr8.compose.from_docker.traefik_routers import (
     BY_HAND,
@@ -49,7 +50,6 @@ from orchestr8.compose.objects import (
 )
 from orchestr8.compose.project import Project
 from orchestr8.compose.workloads import UNREAD_ROUTES
-from orchestr8.manifests.application import HTTP_ONLY, INGRESS_CLASS, LITERAL_PATHS, STRIP_PREFIX, USE_CLUSTER_CA
 
 # These objects lack the project's label, so that a site still has its route after `compose down` and `compose up`.
 ROUTE_LABEL = "compose.orchestr8.io/routes-of"

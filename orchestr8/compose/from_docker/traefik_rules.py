@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from orchestr8.manifests.application import host_problem
+from orchestr8.applications.objects import host_problem
 
 _TOKEN = re.compile(r'`[^`]*+`|"(?:[^"\\]|\\.)*+"|\w++|&&|\|\||\S')
 _EARLY_LINE_END = re.compile(r"\)[ \t]*+\n\s*+\S")  # in Go's syntax, this ends the expression

@@ -6,7 +6,7 @@ import { select, textInput } from "./inputs.js";
 import { selects, templateOf } from "./workload_state.js";
 
 const HOST_NAME = /^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*[a-z]([a-z0-9-]*[a-z0-9])?$/;
-// The same annotations as those of `orchestr8 expose --host` (see manifests/application.py).
+// The same annotations as those of `orchestr8 expose --host` (see applications/objects.py).
 const ANNOTATIONS = {
   "ingress.orchestr8.io/redirect-to-https": "true",
   "ingress.orchestr8.io/cluster-ca": "true",

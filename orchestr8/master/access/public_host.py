@@ -1,11 +1,11 @@
-"""Read the host name under which the Ingress proxies serve the masters (manifests/public_host.py). Pure."""
+"""Read the host name under which the Ingress proxies serve the masters (applications/public_host.py). Pure."""
 
 from __future__ import annotations
 
 from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import Ingress
-from orchestr8.manifests.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY
+from orchestr8.applications.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.store.view import View
 

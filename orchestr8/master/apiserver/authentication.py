@@ -14,8 +14,8 @@ from urllib.parse import unquote
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.applications.public_host import WAKE_PATH
 from orchestr8.errors import BadRequest, Unauthenticated
-from orchestr8.manifests.public_host import WAKE_PATH
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Request

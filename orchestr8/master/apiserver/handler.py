@@ -19,9 +19,9 @@ import trio
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.kind import CustomKind
+from orchestr8.applications.public_host import TOKEN_HEADER
 from orchestr8.errors import MasterReplaced, NotFound, Orchestr8Error, Unauthenticated
 from orchestr8.logs import get_logger
-from orchestr8.manifests.public_host import TOKEN_HEADER
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import retry_with_keys
 from orchestr8.master.access.oidc.provider import KeysPending

@@ -1,4 +1,4 @@
-"""Accept the requests that an Ingress proxy forwards from the public host name (manifests/public_host.py). Pure.
+"""Accept the requests that an Ingress proxy forwards from the public host name (applications/public_host.py). Pure.
 
 A node's address proves nothing, because pods share it. A proxy therefore sends a token with the client's address.
 """
@@ -9,8 +9,8 @@ import hmac
 
 from msgspec.structs import replace
 
+from orchestr8.applications.public_host import TOKEN_HEADER
 from orchestr8.errors import Unauthenticated
-from orchestr8.manifests.public_host import TOKEN_HEADER
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.public_host import proxy_token
 from orchestr8.master.apiserver.messages import Request

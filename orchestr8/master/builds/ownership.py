@@ -7,7 +7,7 @@ from collections.abc import Callable
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildResult
 from orchestr8.api.images.loaded_image import PRIVATE_TO, LoadedImage
 from orchestr8.api.patch import MERGE_PATCH
-from orchestr8.manifests.build_objects import built_image_object, built_object_name
+from orchestr8.applications.build_objects import built_image_object, built_object_name
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected

@@ -21,10 +21,10 @@ from orchestr8.api.operation import BACKUP, NOTE, WARNING
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications import clone
+from orchestr8.applications.objects import Document
+from orchestr8.applications.update import CLAIM
 from orchestr8.errors import AlreadyExists, Conflict
-from orchestr8.manifests import clone
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.application_update import CLAIM
 from orchestr8.manifests.export import RECORD_KINDS
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.authorization import is_allowed

@@ -23,9 +23,9 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE
 from orchestr8.api.storage.volume import RESTORE_PENDING
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.manifests.app_release import RELEASE_COMMAND
-from orchestr8.manifests.application_hosts import ingress_hosts
-from orchestr8.manifests.git_release import FollowRequest, without_options
+from orchestr8.applications.git_release import FollowRequest, without_options
+from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
 from orchestr8.master.clones.host_names import first_own_host

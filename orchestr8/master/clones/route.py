@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.validation import syntax
+from orchestr8.applications.objects import host_problem, normalize_host
 from orchestr8.errors import BadRequest, Conflict, NotFound
-from orchestr8.manifests.application import host_problem, normalize_host
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response

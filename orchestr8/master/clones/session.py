@@ -5,8 +5,8 @@ from __future__ import annotations
 import trio
 
 from orchestr8.api.patch import MERGE_PATCH
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.clone import COPIED_KINDS
+from orchestr8.applications.clone import COPIED_KINDS
+from orchestr8.applications.objects import Document
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.clones.request import CloneParameters

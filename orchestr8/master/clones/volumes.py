@@ -24,9 +24,9 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.applications.clone import SKIP, is_skipped
+from orchestr8.applications.objects import Document
 from orchestr8.errors import Unavailable
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.clone import SKIP, is_skipped
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.clones.removal import SYSTEM_USER

@@ -1,1 +1,1 @@
-"""The routes for databases, and the PostgreSQL major upgrade. manifests/databases/ has the objects and scripts."""
+"""The routes for databases, and the PostgreSQL major upgrade. applications/databases/ has the objects and scripts."""

@@ -14,11 +14,11 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases import objects
+from orchestr8.applications.databases.engines import ENGINES, POSTGRES
+from orchestr8.applications.objects import Document
+from orchestr8.applications.update import CLAIM
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.application_update import CLAIM
-from orchestr8.manifests.databases import objects
-from orchestr8.manifests.databases.engines import ENGINES, POSTGRES
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.object_client import ObjectClient

@@ -13,9 +13,9 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.meta import Object, owner_reference
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.applications.databases.objects import CONTAINER, DATABASE_LABEL
+from orchestr8.applications.objects import Document
 from orchestr8.errors import Unavailable
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.databases.objects import CONTAINER, DATABASE_LABEL
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected

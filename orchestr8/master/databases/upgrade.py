@@ -27,12 +27,12 @@ from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import DISK_CLASS
 from orchestr8.api.well_known import SOURCE_MARK
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases import upgrade as objects
+from orchestr8.applications.databases.engines import POSTGRES
+from orchestr8.applications.databases.objects import REPLICATED_CLASS, Database, claim_name
+from orchestr8.applications.objects import Document, annotations_of
+from orchestr8.applications.update import CLAIM
 from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
-from orchestr8.manifests.application import Document, annotations_of
-from orchestr8.manifests.application_update import CLAIM
-from orchestr8.manifests.databases import upgrade as objects
-from orchestr8.manifests.databases.engines import POSTGRES
-from orchestr8.manifests.databases.objects import REPLICATED_CLASS, Database, claim_name
 from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.ingress.holds import holding_sites

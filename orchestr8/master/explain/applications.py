@@ -19,7 +19,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
-from orchestr8.manifests.application import APPLICATION_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
 from orchestr8.master.status.problems.owners import owner_chain

@@ -22,8 +22,8 @@ from orchestr8.api.images.builds import PAUSE_IMAGE, BuildParams, BuildResult
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.objects import Document
 from orchestr8.errors import BadRequest, Forbidden, NotFound
-from orchestr8.manifests.application import Document
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -92,7 +92,7 @@ async def _build(deps: ApiDeps, call: Call, namespace: str) -> AnyResponse:
 
 
 def _for_placement(node: Node) -> Document:
-    """Return only what manifests/build_placement.py and the build pod need, because editors may not read Nodes."""
+    """Return only what applications/build_placement.py and the build pod need, because editors may not read Nodes."""
     labels = {key: value for key, value in node.metadata.labels.items() if key == ARCHITECTURE_LABEL}
     return {
         "metadata": {"name": node.metadata.name, "labels": labels},

@@ -8,7 +8,7 @@ from functools import partial
 import trio
 
 from orchestr8.api.operation import Operation
-from orchestr8.manifests.site_check import is_answer
+from orchestr8.applications.site_check import is_answer
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.ingress.site_probe import probe_site

@@ -13,9 +13,9 @@ import trio
 
 from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
 from orchestr8.api.pods.pod import Pod
+from orchestr8.applications import site_check
+from orchestr8.applications.site_check import ProxyResult
 from orchestr8.errors import Orchestr8Error
-from orchestr8.manifests import site_check
-from orchestr8.manifests.site_check import ProxyResult
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.pod_connections import PodStream
 from orchestr8.master.controllers.warm_ups import warm_up

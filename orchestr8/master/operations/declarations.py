@@ -21,12 +21,12 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications.databases.engines import POSTGRES
+from orchestr8.applications.databases.objects import DATABASE_LABEL, claim_name
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.applications.update import object_names
 from orchestr8.errors import Orchestr8Error
-from orchestr8.manifests.app_release import ReleaseRequest
-from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS
-from orchestr8.manifests.application_update import object_names
-from orchestr8.manifests.databases.engines import POSTGRES
-from orchestr8.manifests.databases.objects import DATABASE_LABEL, claim_name
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.volume_rules.matching import node_holding

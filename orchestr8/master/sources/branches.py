@@ -1,6 +1,6 @@
 """Start a release for each new commit of a source that follows an application's branch, and record the outcomes.
 
-The source only asks the server for the branch's commit. The release fetches it (master/app_releases/checkout.py).
+The source only asks the server for the branch's commit. The release fetches it (master/applications/checkout.py).
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from orchestr8.api.operation import RELEASE, STORED_KIND, Operation, ReleaseParameters
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, GitBuild, without_options
+from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import Expired, Orchestr8Error, TooManyRequests
-from orchestr8.manifests.app_release import ReleaseRequest
-from orchestr8.manifests.git_release import DEFAULT_PREVIEWS, FollowRequest, GitBuild, without_options
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import deployment_operations
 from orchestr8.master.apiserver.deps import FeatureDeps

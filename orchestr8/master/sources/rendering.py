@@ -14,8 +14,8 @@ import trio
 
 import orchestr8
 from orchestr8 import limits
+from orchestr8.applications.git_release import GitBuild
 from orchestr8.logs import get_logger
-from orchestr8.manifests.git_release import GitBuild
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec

@@ -21,8 +21,8 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.api.operation import FINAL_PHASES
+from orchestr8.applications.public_host import WAKE_PATH
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
-from orchestr8.manifests.public_host import WAKE_PATH
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.access.public_host import public_url
 from orchestr8.master.apiserver.deps import FeatureDeps

@@ -28,7 +28,7 @@ from orchestr8.api.operation import (
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
-from orchestr8.manifests.site_check import ProxyResult, is_answer, is_server_error
+from orchestr8.applications.site_check import ProxyResult, is_answer, is_server_error
 from orchestr8.master.access.lost_requesters import is_cancelled
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.ingress.outages import end_outage

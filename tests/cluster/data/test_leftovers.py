@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from orchestr8.manifests.databases.objects import CONTAINER, DATABASE_LABEL, ENGINE_LABEL, VOLUME
+from orchestr8.applications.databases.objects import CONTAINER, DATABASE_LABEL, ENGINE_LABEL, VOLUME
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from orchestr8.manifests.application import APPLICATION_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.lab.registry import WEB

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from orchestr8.manifests.application import APPLICATION_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host

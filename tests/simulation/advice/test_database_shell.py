@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from orchestr8.manifests.databases.objects import DatabaseRequest, database_objects
+from orchestr8.applications.databases.objects import DatabaseRequest, database_objects
 
 
 async def test_shell_does_not_wait_for_a_database_that_cannot_start(operating, autojump_clock):

@@ -17,8 +17,8 @@ from trio.testing import MockClock
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.applications.clone import isolation_policy
 from orchestr8.errors import BadRequest, Conflict, Forbidden
-from orchestr8.manifests.clone import isolation_policy
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.nodes.registration import may_pin_sandboxes

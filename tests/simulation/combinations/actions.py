@@ -21,7 +21,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import PROXY_LABEL
-from orchestr8.manifests.application_hosts import ingress_hosts
+from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.owner import NAMESPACE, Discard, Owner
 from tests.simulation.combinations.programs import BUG, DATABASE, Version

@@ -63,8 +63,8 @@ class Images:
         monkeypatch.setattr(BuildService, "_build", _build)
         monkeypatch.setattr(BuildService, "_prune", AsyncMock(return_value=0))
         monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
-        monkeypatch.setattr("orchestr8.master.app_releases.checkout.fetched_commit", self._fetch)
-        monkeypatch.setattr("orchestr8.master.app_releases.checkout.pack_commit", _pack)
+        monkeypatch.setattr("orchestr8.master.applications.checkout.fetched_commit", self._fetch)
+        monkeypatch.setattr("orchestr8.master.applications.checkout.pack_commit", _pack)
 
     def new_version(self, app: str, flaw: str = "", migration: str = "") -> Version:
         """``migration`` is "adds" or "breaks" if the version needs a new column."""

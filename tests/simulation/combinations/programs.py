@@ -15,8 +15,8 @@ from pathlib import Path
 
 import trio
 
-from orchestr8.manifests.databases import upgrade
-from orchestr8.manifests.databases.objects import CONTAINER
+from orchestr8.applications.databases import upgrade
+from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.runtime.base import LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
 from tests.fakes.processes import Process

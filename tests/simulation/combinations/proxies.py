@@ -19,7 +19,7 @@ import trio.testing
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.network import site_traffic
-from orchestr8.manifests.site_check import UNREACHABLE
+from orchestr8.applications.site_check import UNREACHABLE
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.ingress.routes.model import Listener, Routes, RuleBackend
 from orchestr8.worker.agent.host.proxy_files import ProxyReport

@@ -14,7 +14,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.manifests.databases.objects import Database
+from orchestr8.applications.databases.objects import Database
 from tests.simulation.combinations.programs import DATABASE, OK
 from tests.simulation.combinations.proxies import NO_PROXY, Proxies
 from tests.simulation.procedures.harness import SimulatedCluster

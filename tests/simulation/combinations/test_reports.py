@@ -11,8 +11,8 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.manifests.databases import upgrade
-from orchestr8.manifests.databases.objects import CONTAINER
+from orchestr8.applications.databases import upgrade
+from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.master.controllers import Moment
 from orchestr8.master.databases.upgrade import _Upgrade
 from orchestr8.master.notifications.decide import next_notice

@@ -12,12 +12,12 @@ from click.testing import CliRunner
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
+from orchestr8.applications.git_release import FollowRequest, GitLocation
+from orchestr8.applications.objects import Application
+from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.cluster import with_cluster
 from orchestr8.cli.deps import CommandDeps
 from orchestr8.cli.host import restored_cluster
-from orchestr8.manifests.app_release import ReleaseRequest
-from orchestr8.manifests.application import Application
-from orchestr8.manifests.git_release import FollowRequest, GitLocation
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.clones.record import all_copies
@@ -87,7 +87,7 @@ async def test_preview_is_created_again_from_restored_data_and_a_clone_is_kept(t
         return await restore(*arguments, **options)
 
     monkeypatch.setattr(
-        "orchestr8.master.app_releases.checkout.fetched_commit", Mock(side_effect=record.SourceFailure("no git", ""))
+        "orchestr8.master.applications.checkout.fetched_commit", Mock(side_effect=record.SourceFailure("no git", ""))
     )
     async with simulated_cluster(tmp_path) as cluster:
         image = cluster.push("registry.test/shop:1", f"echo start >> /data/starts; {SERVER}")

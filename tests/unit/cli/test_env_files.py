@@ -6,8 +6,8 @@ import json
 
 import pytest
 
+from orchestr8.applications.objects import Application
 from orchestr8.cli.deployment.env_files import with_remembered_env_files
-from orchestr8.manifests.application import Application
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-// The form that makes an application follow a git branch (master/app_releases/following.py), and its releases.
+// The form that makes an application follow a git branch (master/applications/following.py), and its releases.
 
 import { action, age, api, command, dialog, empty, failure, fill, h, notice, quote, status } from "../../lib/ui.js";
 import { logFigure } from "../crash_log.js";

@@ -33,7 +33,7 @@ export class Rollout {
   }
 
   /**
-   * Has the leader release an application (master/app_releases/route.py), and resolves to `{site, warnings}`.
+   * Has the leader release an application (master/applications/route.py), and resolves to `{site, warnings}`.
    * The error of a failed release has a `hint`, and the `log` of the release command or of the crashed pod.
    */
   async release(request) {

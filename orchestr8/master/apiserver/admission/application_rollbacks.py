@@ -10,8 +10,8 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
-from orchestr8.manifests.application import APPLICATION_LABEL, annotations_of
-from orchestr8.manifests.application_rollback import DEPLOY_OPTIONS, keep_deploy_options, rollback_warnings
+from orchestr8.applications.objects import APPLICATION_LABEL, annotations_of
+from orchestr8.applications.rollback import DEPLOY_OPTIONS, keep_deploy_options, rollback_warnings
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
 from orchestr8.master.apiserver.admission.context import Admitted

@@ -15,9 +15,9 @@ from orchestr8.api.pods.matching import repelling_taints, tolerates
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import UNSCHEDULABLE_TAINT
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.errors import Conflict
-from orchestr8.manifests.application import APPLICATION_LABEL
-from orchestr8.manifests.databases.objects import DATABASE_LABEL
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.master.volume_rules.pod_volumes import is_pinned

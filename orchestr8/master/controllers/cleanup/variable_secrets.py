@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from datetime import timedelta
 
-from orchestr8.manifests.application import APPLICATION_LABEL
-from orchestr8.manifests.application_variables import OWN_SECRET
+from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.applications.variables import OWN_SECRET
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from orchestr8.api.encoding import codec
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
+from orchestr8.applications.objects import Document
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Update

@@ -11,6 +11,9 @@ import msgspec
 
 from orchestr8.api.apply.last_applied import last_applied, with_last_applied
 from orchestr8.api.images.inspection import inspection_pods
+from orchestr8.applications.hosts import HostChange, host_warnings, main_host
+from orchestr8.applications.objects import normalize_host
+from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
 from orchestr8.compose.cluster_inputs import ClusterInputs, volume_paths
 from orchestr8.compose.convert import ConvertedProject, convert
@@ -20,9 +23,6 @@ from orchestr8.compose.live import annotation, recorded_state, service_of, servi
 from orchestr8.compose.objects import SPEC_DIGEST, claims_in, label_value, new_object
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
-from orchestr8.manifests.application import normalize_host
-from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host
-from orchestr8.manifests.application_update import CLAIM
 from orchestr8.master.dashboard.deploy.messages import (
     ComposeRequest,
     Dependency,

@@ -18,13 +18,13 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.validation import syntax
+from orchestr8.applications.hosts import HostChange, host_warnings, main_host, opened_hosts
+from orchestr8.applications.objects import Application, check_application, host_problem, normalize_host
+from orchestr8.applications.update import desired_objects, main_container, object_names
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.compose.file_versions import REVISION_KINDS
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, label_value
 from orchestr8.errors import AlreadyExists, BadRequest, Cause, Invalid, NotFound
-from orchestr8.manifests.application import Application, check_application, host_problem, normalize_host
-from orchestr8.manifests.application_hosts import HostChange, host_warnings, main_host, opened_hosts
-from orchestr8.manifests.application_update import desired_objects, main_container, object_names
 from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response

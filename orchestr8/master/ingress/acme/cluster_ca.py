@@ -11,8 +11,8 @@ import datetime as dt
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import TLS_SECRET
+from orchestr8.applications.objects import USE_CLUSTER_CA
 from orchestr8.errors import CorruptState
-from orchestr8.manifests.application import USE_CLUSTER_CA
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.acme import certificate_orders
 from orchestr8.master.ingress.acme.certificate_orders import CertificateOrder

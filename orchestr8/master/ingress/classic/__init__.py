@@ -6,7 +6,7 @@ This module defines the names of the objects, labels and annotations involved.
 from __future__ import annotations
 
 from orchestr8.api.well_known import INGRESS_CONTROLLER, PROXY_LABEL
-from orchestr8.manifests.application import INGRESS_CLASS, REDIRECT_TO_HTTPS
+from orchestr8.applications.objects import INGRESS_CLASS, REDIRECT_TO_HTTPS
 
 CONTROLLER = INGRESS_CONTROLLER
 CLASS = INGRESS_CLASS  # the IngressClass that is created when Ingress is enabled

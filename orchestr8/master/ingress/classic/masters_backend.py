@@ -1,4 +1,4 @@
-"""Route the Ingress of `dashboard --host` to the masters (manifests/public_host.py). Pure."""
+"""Route the Ingress of `dashboard --host` to the masters (applications/public_host.py). Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.network.ingress import Ingress, IngressBackend
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.pods.token_volume import ROOT_CA
-from orchestr8.manifests.public_host import MASTERS_KIND, PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_HEADER
+from orchestr8.applications.public_host import MASTERS_KIND, PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_HEADER
 from orchestr8.master.access.public_host import proxy_token
 from orchestr8.master.ingress.routes.backends import service_backend
 from orchestr8.master.ingress.routes.model import BackendTls, HeaderChanges, RuleBackend

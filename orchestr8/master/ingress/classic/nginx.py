@@ -13,7 +13,7 @@ import re
 import msgspec
 
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
-from orchestr8.manifests.application import HTTP_ONLY, LITERAL_PATHS, REUSE_CONNECTIONS, STRIP_PREFIX
+from orchestr8.applications.objects import HTTP_ONLY, LITERAL_PATHS, REUSE_CONNECTIONS, STRIP_PREFIX
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader
 from orchestr8.master.ingress.classic.auth_annotations import read_forward_auth
 from orchestr8.master.ingress.classic.canaries import read_canary

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.network.ingress import HTTPIngressPath, Ingress, IngressBackend
 from orchestr8.api.network.service import Service
-from orchestr8.manifests.application import REDIRECT_HOSTS, split_hosts
+from orchestr8.applications.objects import REDIRECT_HOSTS, split_hosts
 from orchestr8.master.ingress.classic import guards
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.proxy.quoting import regex_prefix

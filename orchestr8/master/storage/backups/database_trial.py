@@ -22,11 +22,11 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.growth import round_size, spare_disk_bytes
 from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases.objects import DATABASE_LABEL, VOLUME, Database, claim_volume
+from orchestr8.applications.databases.scratch import scratch_container, scratch_pod
+from orchestr8.applications.objects import Document
 from orchestr8.backup.restic.messages import BackupRecord, Repository
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, Unavailable
-from orchestr8.manifests.application import Document
-from orchestr8.manifests.databases.objects import DATABASE_LABEL, VOLUME, Database, claim_volume
-from orchestr8.manifests.databases.scratch import scratch_container, scratch_pod
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import ObjectClient

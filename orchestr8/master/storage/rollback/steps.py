@@ -14,8 +14,8 @@ from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment, DeploymentStrategy, ReplicaSet
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.errors import Conflict
-from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.storage.access.lock_steps import current_volume, pinned, put_step
 from orchestr8.master.storage.rollback.notes import Workload, images_of

@@ -7,7 +7,7 @@ import pytest
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import HOST_APPROVALS
-from orchestr8.manifests.clone import CloneOptions, plan_clone
+from orchestr8.applications.clone import CloneOptions, plan_clone
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_UNDO
 from orchestr8.master.apiserver.object_client import ObjectClient

@@ -8,11 +8,11 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.operation import FAILED, SUCCEEDED, ReleaseParameters
+from orchestr8.applications.objects import Application, application_objects
+from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
-from orchestr8.manifests.app_release import ReleaseRequest
-from orchestr8.manifests.application import Application, application_objects
-from orchestr8.master.app_releases import route
+from orchestr8.master.applications import route
 from orchestr8.master.notifications.decide import OPEN_AFTER, next_notice
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.operations.concealment import reveal

@@ -7,7 +7,7 @@ import tarfile
 import pytest
 
 from orchestr8 import limits
-from orchestr8.manifests.git_release import GitBuild
+from orchestr8.applications.git_release import GitBuild
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.build_context import ARCHIVE, FILE_BYTES

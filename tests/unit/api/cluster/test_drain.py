@@ -7,8 +7,8 @@ import datetime as dt
 import pytest
 
 from orchestr8.api.cluster.drain import DISPOSABLE_VOLUMES, DrainDecision, DrainRules, PodDocument, decide
-from orchestr8.manifests.databases.engines import ENGINES
-from orchestr8.manifests.databases.objects import DatabaseRequest, database_objects
+from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.applications.databases.objects import DatabaseRequest, database_objects
 
 
 def decide_without_options(template: PodDocument) -> DrainDecision:

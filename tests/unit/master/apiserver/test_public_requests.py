@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.manifests.public_host import PUBLIC_NAME, TOKEN_HEADER, WAKE_PATH, public_ingress
+from orchestr8.applications.public_host import PUBLIC_NAME, TOKEN_HEADER, WAKE_PATH, public_ingress
 from orchestr8.master.access.public_host import public_url
 from orchestr8.master.ingress.classic.routing import ingress_routes
 from tests.support.apiserver.local_api import Api

@@ -10,8 +10,8 @@ import trio
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
+from orchestr8.applications.clone import CLONE_OF
 from orchestr8.errors import Forbidden
-from orchestr8.manifests.clone import CLONE_OF
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, StreamResponse
 from orchestr8.master.clones.record import NamespaceCopy, PreviewOf, write_step

@@ -9,7 +9,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.well_known import ISOLATION_FEATURE
-from orchestr8.manifests.clone import isolation_policy
+from orchestr8.applications.clone import isolation_policy
 from orchestr8.master.controllers.network import node_isolation
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.master.scheduler.explain import explain

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from orchestr8.manifests.site_check import NO_RESPONSE, UNREACHABLE
+from orchestr8.applications.site_check import NO_RESPONSE, UNREACHABLE
 from orchestr8.master.status import operation_checks
 
 

@@ -12,9 +12,9 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.applications.databases.objects import CONTAINER, DATABASE_LABEL, ENGINE_LABEL, VOLUME
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import Unavailable
-from orchestr8.manifests.databases.objects import CONTAINER, DATABASE_LABEL, ENGINE_LABEL, VOLUME
 from orchestr8.master.databases import upgrade
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.operations.progress import Progress

@@ -16,7 +16,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import HOST_APPROVALS
-from orchestr8.manifests.application import USE_CLUSTER_CA
+from orchestr8.applications.objects import USE_CLUSTER_CA
 from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
 from orchestr8.master.ingress.classic import controller, routing
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX

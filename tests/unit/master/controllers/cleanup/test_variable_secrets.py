@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from orchestr8.api.encoding import codec
-from orchestr8.manifests.application import APPLICATION_LABEL
-from orchestr8.manifests.application_variables import OWN_SECRET
+from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.applications.variables import OWN_SECRET
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cleanup import variable_secrets
 from tests.support.apiserver.local_api import LocalStore

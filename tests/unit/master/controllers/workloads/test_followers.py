@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from orchestr8.api.encoding import codec
-from orchestr8.manifests.application_followers import FOLLOWS
+from orchestr8.applications.followers import FOLLOWS
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import followers
 from tests.support.apiserver.local_api import LocalStore

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
-from orchestr8.manifests.application import USE_CLUSTER_CA
+from orchestr8.applications.objects import USE_CLUSTER_CA
 from orchestr8.master.ingress.acme import certificate_orders
 from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.ingress.host_route import IngressHostReport, host_report

@@ -8,7 +8,7 @@ import trio
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
-from orchestr8.manifests.application import USE_CLUSTER_CA
+from orchestr8.applications.objects import USE_CLUSTER_CA
 from orchestr8.master.ingress.acme import cluster_ca
 from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.util.clock import Clock

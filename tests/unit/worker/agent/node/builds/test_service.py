@@ -15,8 +15,8 @@ from orchestr8 import limits
 from orchestr8.api.images.builds import BUILD_LABEL, BuildEvent, BuildParams
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import ResourceRequirements
+from orchestr8.applications.build_objects import build_pod
 from orchestr8.errors import BadRequest
-from orchestr8.manifests.build_objects import build_pod
 from orchestr8.master.notifications.decide import next_notice
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.status.problems.listing import state_problems

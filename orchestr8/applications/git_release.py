@@ -1,0 +1,108 @@
+"""The requests to follow a branch, and to release one of its commits. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8 import limits
+from orchestr8.api.images.builds import SECRET_ID
+from orchestr8.applications.hosts import HostChange
+from orchestr8.applications.objects import Application
+from orchestr8.applications.release_request import ReleaseRequest
+
+T = TypeVar("T", bound=msgspec.Struct)
+DEFAULT_PREVIEWS, PREVIEWS_MAX = 5, 20  # each one is a full copy of the data
+_Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
+_SecretId = Annotated[str, msgspec.Meta(pattern=SECRET_ID)]
+_Pattern = Annotated[str, msgspec.Meta(max_length=200)]
+_FEW = msgspec.Meta(max_length=100)
+
+
+class SecretKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    secret: Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9][a-z0-9.-]{0,252}\Z")]
+    key: _Text
+
+
+class GitBuild(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """The options of each build. ``dockerfile`` is relative to the context. None keeps the earlier value."""
+
+    dockerfile: _Text | None = None
+    target: _Text | None = None
+    args: Annotated[dict[_Text, _Text], _FEW] | None = None
+    secrets: Annotated[dict[_SecretId, SecretKey], _FEW] | None = None
+
+
+class GitLocation(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """A directory of a branch. ``secret`` names the Secret with git's credentials. None keeps the earlier value."""
+
+    url: _Text
+    branch: _Text | None = None
+    path: _Text | None = None
+    secret: _Text | None = None
+    every_seconds: Annotated[int, msgspec.Meta(ge=limits.SOURCE_EVERY_SECONDS_MIN, le=limits.SECONDS_MAX)] | None = None
+
+
+class FollowRequest(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
+):
+    """A request to release each new commit. ``release`` has no image. ``no_cache`` applies to the next release.
+
+    ``previews`` and ``other_previews`` are patterns for the branches that get a preview. None keeps the earlier ones.
+    Defaults are omitted because earlier masters reject new fields.
+    """
+
+    location: GitLocation
+    release: ReleaseRequest
+    build: GitBuild = GitBuild()
+    no_cache: bool = False
+    previews: _Pattern | None = None
+    other_previews: Annotated[tuple[_Pattern, ...], msgspec.Meta(max_length=PREVIEWS_MAX)] = ()
+    max_previews: Annotated[int, msgspec.Meta(ge=1, le=PREVIEWS_MAX)] | None = None
+
+    @property
+    def preview_patterns(self) -> tuple[str, ...]:
+        return (self.previews, *self.other_previews) if self.previews else ()
+
+
+def with_earlier_values(new: T, earlier: T) -> T:
+    """Return ``new`` with the earlier value of each field that has its default."""
+    omitted = (
+        field.name
+        for field in msgspec.structs.fields(new)
+        if getattr(new, field.name)
+        == (field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory())
+    )
+    return replace(new, **{name: getattr(earlier, name) for name in omitted})
+
+
+def with_earlier_options(new: ReleaseRequest, earlier: ReleaseRequest) -> ReleaseRequest:
+    """Combine the options of two commands, of which the first has not taken effect yet."""
+    app, before = new.application, earlier.application
+    change, pending = HostChange.of(app), HostChange.of(before)
+    named = {*change.served, *change.removed}
+
+    def unless_named(hosts: Iterable[str]) -> tuple[str, ...]:
+        return tuple(each for each in hosts if each not in named)
+
+    combined = replace(
+        with_earlier_values(app, before),
+        host=app.host or ("" if pending.main in named else before.host),
+        other_hosts=(*unless_named(pending.added), *change.added),
+        redirected_hosts=(*unless_named(pending.redirected), *change.redirected),
+        removed_hosts=(*unless_named(pending.removed), *change.removed),
+        env=before.env | app.env,
+        secret_env=before.secret_env | app.secret_env,
+        is_name_implied=app.is_name_implied,
+    )
+    return replace(with_earlier_values(new, earlier), application=combined)
+
+
+def without_options(release: ReleaseRequest) -> ReleaseRequest:
+    """Return the request for a later commit. The Deployment remembers the options, with any changes since."""
+    app = release.application
+    plain = Application(name=app.name, namespace=app.namespace, image="", origin=app.origin)
+    return ReleaseRequest(application=plain, timeout_seconds=release.timeout_seconds)

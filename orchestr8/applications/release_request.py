@@ -1,0 +1,139 @@
+"""The request for the release of an application, and the objects that it leads to. Pure.
+
+The leader runs the release (master/applications/). The command line uses the same plan for its checks and dry runs.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from orchestr8.api.images.builds import BuildParams, ImageDetails
+from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.applications.facts import ApplicationFacts
+from orchestr8.applications.hosts import HostChange, host_warnings
+from orchestr8.applications.objects import Application, Document, set_annotation
+from orchestr8.applications.update import (
+    CLAIM,
+    change_warnings,
+    desired_objects,
+    main_container,
+)
+from orchestr8.applications.variables import variable_warnings
+
+RELEASE_COMMAND = "orchestr8.io/release-command"  # on a Deployment: the command that each release runs
+CHANGE_CAUSE_CHARS = 200
+PORT_HINT = "specify the application's HTTP port with --port"
+_PLAIN_COMMAND = re.compile(r"(?!(?:cd|eval|exec|exit|export|set|source|\.)(?: |$))[\w./-]+(?: [\w./:@,+=-]+)*")
+
+_Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
+
+
+class PendingBuild(msgspec.Struct, frozen=True):
+    """A build whose context has been uploaded to ``node``. The leader supplies the pod."""
+
+    node: str
+    params: BuildParams
+
+
+class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """A release. With ``build``, the application's image is the name to give to the result.
+
+    - ``details``: what the client knows about the image.
+    - ``release_command``: None keeps the remembered command, and "" removes it.
+    - ``timeout_seconds``: the limit of the release command, and again of the rollout.
+    """
+
+    application: Application
+    details: ImageDetails | None = None
+    build: PendingBuild | None = None
+    release_command: _Text | None = None
+    change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""
+    timeout_seconds: Annotated[float, msgspec.Meta(ge=0, le=7 * 86_400)] = 300.0
+
+
+class ReleaseResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """``site`` is the IngressHostReport of ``host``. ``is_new_site`` means that it did not serve before.
+
+    ``added_sites`` has the reports of the other names that the release has added.
+    """
+
+    image: str
+    host: str = ""
+    site: Document | None = None
+    is_new_site: bool = False
+    added_sites: dict[str, Document] = {}
+
+
+def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts: ApplicationFacts) -> list[Document]:
+    """Return the objects to create or replace, given the existing ones by kind. Raises as ``desired_objects`` does."""
+    objects = desired_objects(request.application, live, request.details.ports if request.details else (), facts)
+    deployment, before = deployment_in(objects), live.get("Deployment")
+    # These annotations are not part of the template, so changing them restarts nothing.
+    if request.release_command is not None:
+        set_annotation(deployment, RELEASE_COMMAND, request.release_command)
+    if request.change_cause or (before and main_container(before)["image"] != main_container(deployment)["image"]):
+        set_annotation(deployment, CHANGE_CAUSE, request.change_cause)
+    return objects
+
+
+def port_problem(request: ReleaseRequest) -> str:
+    """Explain why the plan is invalid although the options are valid: the image does not reveal its port."""
+    ports = ", ".join(map(str, request.details.ports if request.details else ()))
+    return f"the image exposes several ports ({ports})" if ports else "the port is unknown"
+
+
+def deployment_in(objects: list[Document]) -> Document:
+    return next(each for each in objects if each["kind"] == "Deployment")
+
+
+def release_command_of(deployment: Document | None) -> str:
+    return str(deployment["metadata"].get("annotations", {}).get(RELEASE_COMMAND, "")) if deployment else ""
+
+
+def command_pod(deployment: Document, name: str) -> Document:
+    """Return a pod that runs the release command once, with the Deployment's image, variables and volumes.
+
+    It has none of the Deployment's labels, so no Service sends it requests.
+    """
+    template, command = copy.deepcopy(deployment["spec"]["template"]), release_command_of(deployment)
+    container = copy.deepcopy(main_container(deployment))
+    for field in ("args", "ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe"):
+        container.pop(field, None)
+    # A plain command needs no shell, which some images lack. Nodes would expand $(NAME) and $$.
+    words = command.split() if _PLAIN_COMMAND.fullmatch(command) else ["/bin/sh", "-c", command]
+    container["command"] = [re.sub(r"\$(?=[$(])", "$$", each) for each in words]
+    spec = {key: value for key, value in template["spec"].items() if key != "readinessGates"}
+    metadata = {"name": name, "annotations": template["metadata"].get("annotations", {})}
+    spec |= {"containers": [container], "restartPolicy": "Never"}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+
+def plan_warnings(
+    request: ReleaseRequest, objects: list[Document], live: Mapping[str, Document], facts: ApplicationFacts
+) -> list[str]:
+    """Return warnings about data and host names that the plan does not keep, ignored variables and an outage."""
+    deployment = deployment_in(objects)
+    mounts = [each["mountPath"].rstrip("/") + "/" for each in main_container(deployment).get("volumeMounts", ())]
+    name = "NAME:" if mounts else ""
+    warnings = [
+        f"the image's VOLUME {path} is emptied at each update. To keep its data, add --volume {name}{path}"
+        for path in (request.details.volumes if request.details else ())
+        if not f"{path}/".startswith(tuple(mounts))
+    ]
+    if CLAIM in live and not mounts:
+        warnings.append(f"the claim {live[CLAIM]['metadata']['name']} is not mounted. To use its data, add --volume")
+    spec = deployment["spec"]
+    if (
+        spec["strategy"]["type"] == "Recreate"
+        and spec["template"] != live.get("Deployment", deployment)["spec"]["template"]
+    ):
+        effect = "requests will wait for the new pod" if "Ingress" in live else "expect a short outage"
+        warnings.append(f"{effect}: the old pod stops first, so that two pods never share a volume")
+    warnings += variable_warnings(request.application, deployment, live.get("Deployment"), facts)
+    warnings += change_warnings(request.application, deployment)
+    return warnings + host_warnings(HostChange.of(request.application), live.get("Ingress"), objects)

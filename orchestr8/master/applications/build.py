@@ -1,0 +1,120 @@
+"""Build a release's image on the node that has received its context."""
+
+from __future__ import annotations
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
+from orchestr8.api.images.builds import DETAILS, BuildResult, ImageDetails
+from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.operation import BUILD_LOG, NOTE
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod
+from orchestr8.applications.release_request import PendingBuild
+from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.applications.pods import loaded_on
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.builds.ownership import find_built_image, has_shared_build, mark_requested, record_image
+from orchestr8.master.builds.permission import check_image_name, check_may_build, check_untrusted_build
+from orchestr8.master.clones.record import find_production
+from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.rpc.methods.workers import IMAGE_BUILD
+from orchestr8.util.build_output import BuildOutput
+from orchestr8.util.names import is_generated_for
+
+
+async def build_image(session: ReleaseSession, build: PendingBuild) -> tuple[str, ImageDetails]:
+    """Return the name and the details of the image. An earlier attempt or release may have built it already."""
+    app, namespace = session.request.application, session.namespace
+    check_may_build(session.run.requester, session.view, namespace)
+    if (image := find_built_image(session.view, namespace, app.image)) is not None:
+        return app.image, msgspec.json.decode(image.metadata.annotations[DETAILS], type=ImageDetails)
+    # Anyone who can push chooses the content of a commit, even if an administrator follows the branch.
+    is_untrusted = session.checkout is not None or not is_admin(session.run.requester, session.view)
+    if is_untrusted:
+        check_image_name(app.image, namespace)
+        check_untrusted_build(session.view, namespace, build.node)
+    production = find_production(session.view, namespace)
+    params = msgspec.structs.replace(
+        build.params, namespace=namespace, is_untrusted=is_untrusted, preview_of=production
+    )
+    result = await _build_on_node(session, PendingBuild(build.node, params))
+    if (running := _identical_running_image(session, result, build.node)) is not None:
+        await reuse_image(session, running.spec.names[0])
+        return running.spec.names[0], result.details
+    is_shared = is_admin(session.run.requester, session.view) and has_shared_build(session.view, app.image)
+    name = await record_image(
+        session.deps, namespace, app.image, result, node=build.node, architecture=app.architecture, is_shared=is_shared
+    )
+    session.run.print(NOTE, f"Built {name}")
+    if is_shared:
+        session.run.print(NOTE, STAYS_SHARED)
+    return name, result.details
+
+
+async def reuse_image(session: ReleaseSession, name: str) -> None:
+    """Keep an earlier build from being deleted as unused."""
+    if (image := find_built_image(session.view, session.namespace, name)) is not None:
+        await mark_requested(session.deps, image)
+    session.run.print(NOTE, f"Image {name} is up to date")
+
+
+def _identical_running_image(session: ReleaseSession, result: BuildResult, node: str) -> LoadedImage | None:
+    """Find the Deployment's image if the build has reproduced it, as after a change to files that it does not copy."""
+    deployment = session.view.get(Deployment, session.namespace, session.name)
+    for container in deployment.spec.template.spec.containers if deployment is not None else ():
+        image = find_built_image(session.view, session.namespace, container.image or "")
+        if image is not None and image.spec.blobs == result.blobs and node in loaded_on(image):
+            return image
+    return None
+
+
+async def _build_on_node(session: ReleaseSession, build: PendingBuild) -> BuildResult:
+    operation = session.run.operation.obj.metadata
+    for leftover in session.view.owned_by(operation):
+        if is_generated_for(leftover.metadata.uid, operation.uid):
+            await session.delete_pod(leftover.metadata.name)
+    if (node := session.view.get(Node, "", build.node)) is None:
+        raise OperationFailed(f"node {build.node} has left the cluster before the build", "run the command again")
+    try:
+        document = build_pod(codec.to_builtins(node), await session.list_objects("LimitRange"))
+        pod = await session.write(session.owned(document))
+    except RequestRejected as error:
+        if error.status != 403:
+            raise
+        raise Forbidden(f"cannot create the build pod: {error.message}. {BUILD_POD_HINT}") from error
+    session.run.progress.step(f"building on {build.node}")
+    try:
+        return await _follow_build(session, build, pod["metadata"]["uid"])
+    finally:
+        await session.clean_up_pod(pod["metadata"]["name"])
+
+
+async def _follow_build(session: ReleaseSession, build: PendingBuild, pod_uid: str) -> BuildResult:
+    params = msgspec.structs.replace(build.params, pod_uid=pod_uid, keep_context=session.checkout is None)
+    output, is_confirmed = BuildOutput(), not params.secrets
+    try:
+        async with IMAGE_BUILD.open_on(session.deps.sessions, build.node, params) as stream:
+            while True:
+                event = await stream.receive()
+                is_confirmed |= event.has_secrets
+                if not is_confirmed and (event.output or event.result):
+                    raise OperationFailed("a master runs a release that cannot use build secrets", "orchestr8 upgrade")
+                session.run.print(BUILD_LOG, *output.add(event.output))
+                if event.waits_for is not None:
+                    step = f"waiting for {event.waits_for}" if event.waits_for else f"building on {build.node}"
+                    session.run.progress.step(step)
+                if event.error or event.result:
+                    break
+    except (Forbidden, NotFound) as error:
+        message = f"node {build.node} or its master runs a release without builds"
+        raise OperationFailed(message, "orchestr8 upgrade") from error
+    except trio.EndOfChannel as error:
+        raise Unavailable(f"the connection to node {build.node} was lost during the build") from error
+    if event.result is None:
+        raise OperationFailed(f"the build of {session.name} failed on {build.node}: {event.error}")
+    return event.result

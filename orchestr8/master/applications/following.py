@@ -1,0 +1,113 @@
+"""Create or change the source through which an application follows a branch (master/sources/branches.py)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.operation import FAILED
+from orchestr8.applications.git_release import FollowRequest, GitLocation, with_earlier_options, with_earlier_values
+from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.applications.objects import ApplicationOrigin
+from orchestr8.applications.origin import check_same_origin, dockerfile_name, repository_name
+from orchestr8.errors import BadRequest, Conflict
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.clones.request import check_may_clone
+from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.sources import record
+from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
+from orchestr8.master.sources.release_history import with_outcomes
+from orchestr8.master.sources.route import store_source
+from orchestr8.store.view import View
+
+_OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
+
+
+async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -> dict[str, Any]:
+    """Store the source, and return it as the route for sources does."""
+    app = request.release.application
+    if app.image or request.release.build or request.release.details:
+        raise BadRequest("release: must not have an image, because each commit is built")
+
+    def describe(before: Source | None) -> tuple[SourceSpec, FollowedApplication]:
+        view, options = deps.store.view(), request
+        followed = with_outcomes(view, before).application if before is not None else None
+        if before is not None and followed is None:
+            raise Conflict(f'source "{app.name}" already applies manifests: choose another name with --name')
+        if before is not None and app.is_name_implied and not _is_same_directory(request.location, before.spec):
+            raise Conflict(
+                f"{app.name} already follows {repository_name(before.spec.url, before.spec.path)}. "
+                f"Choose another name with --name, or pass --name {app.name} if it is the same application"
+            )
+        if followed is not None:
+            earlier = reveal(view, followed.options, FollowRequest)
+            options = _with_earlier(request, earlier, followed)
+            _check_same_dockerfile(view, request, options, earlier)
+        for pattern in options.preview_patterns:
+            record.check_branch_pattern(pattern)
+        if options.previews:
+            check_may_clone(view, call.identity, app.namespace, action="--previews")
+        spec = record.checked(app.name, _spec_of(options.location))
+        origin = _origin(options)
+        release = replace(options.release, application=replace(options.release.application, origin=origin))
+        concealed = conceal(view, replace(options, release=release), deps.names.uid())
+        if len(concealed) > _OPTIONS_BYTES:
+            raise BadRequest("the variables are too large: put them in a Secret, and name it with --env-from")
+        followed = followed or FollowedApplication(options="")
+        number = followed.generation + 1
+        return spec, replace(
+            followed, options=concealed, has_new_options=True, generation=number, options_generation=number
+        )
+
+    return await store_source(deps, call, app.namespace, app.name, describe)
+
+
+def _origin(request: FollowRequest) -> ApplicationOrigin:
+    repository = repository_name(request.location.url, (request.location.path or "").strip("/"))
+    return ApplicationOrigin(repository=repository, dockerfile=dockerfile_name(request.build.dockerfile))
+
+
+def _check_same_dockerfile(view: View, request: FollowRequest, options: FollowRequest, earlier: FollowRequest) -> None:
+    """Refuse a second application of the repository before it takes over the source."""
+    app = request.release.application
+    if app.is_name_implied and (ingress := view.get(Ingress, app.namespace, app.name)) is not None:
+        check_same_origin(
+            app.name, _origin(options), app.host, _origin(earlier), ingress_hosts(codec.to_builtins(ingress))
+        )
+
+
+def _is_same_directory(location: GitLocation, spec: SourceSpec) -> bool:
+    path = spec.path if location.path is None else location.path.strip("/")
+    return repository_name(location.url, path) == repository_name(spec.url, spec.path)
+
+
+def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: FollowedApplication) -> FollowRequest:
+    """Keep omitted settings. Another repository gets none of them, because they include credentials."""
+    if request.location.url != earlier.location.url:
+        return request
+    has_failed = any(
+        each.phase == FAILED and each.generation >= followed.options_generation for each in followed.releases
+    )
+    is_pending = followed.has_new_options and not has_failed  # after a failure, an option may have been the cause
+    return replace(
+        request,
+        location=with_earlier_values(request.location, earlier.location),
+        previews=earlier.previews if request.previews is None else request.previews,
+        other_previews=earlier.other_previews if request.previews is None else request.other_previews,
+        max_previews=request.max_previews or earlier.max_previews,
+        build=with_earlier_values(request.build, earlier.build),
+        release=with_earlier_options(request.release, earlier.release) if is_pending else request.release,
+    )
+
+
+def _spec_of(location: GitLocation) -> SourceSpec:
+    given = {name: value for name, value in msgspec.to_builtins(location).items() if value is not None}
+    try:
+        return msgspec.convert(given, SourceSpec)
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"location: {error}") from error

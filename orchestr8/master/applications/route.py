@@ -1,0 +1,83 @@
+"""Serve /orchestr8/v1/app-releases, through which `deploy` and the dashboard release an application.
+
+    GET  app-releases/NAMESPACE                     {} if this master and the leader run releases
+    POST app-releases/NAMESPACE   ReleaseRequest    start the operation and follow it (master/operations/route.py)
+    PUT  app-releases/NS/NAME     FollowRequest     release each new commit of a branch; returns the git source
+
+The operation needs no further permission here, because each of its requests is authorized as the caller.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from orchestr8 import __version__
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.operation import RELEASE, ReleaseParameters
+from orchestr8.api.validation import syntax
+from orchestr8.applications.git_release import FollowRequest
+from orchestr8.applications.objects import check_application
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.errors import BadRequest, NotFound, OlderMasters
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import AnyResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.builds.permission import check_may_build
+from orchestr8.master.operations.concealment import conceal, wait_for_key
+from orchestr8.master.operations.route import operation_spec, start_operation
+
+_WITHOUT_RELEASES = "0.1."  # the versions whose leader ignores the operation
+
+
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    method = call.request.method
+    if (method, len(call.rest)) not in (("GET", 1), ("POST", 1), ("PUT", 2)) or syntax.label(call.rest[0]):
+        raise NotFound(NO_SUCH_RESOURCE)
+    namespace = call.rest[0]
+    call.require_any("create", "update")
+    await _check_leader(deps)
+    if method == "GET":
+        return json_response({})
+    if method == "PUT":
+        following = call.request.json(FollowRequest)
+        named = replace(following.release, application=replace(following.release.application, name=call.rest[1]))
+        following = replace(following, release=await _checked(deps, call, named, is_built_later=True))
+        check_may_build(call.identity, deps.store.view(), namespace)
+        return json_response(await follow_branch(deps, call, following))
+    request = await _checked(deps, call, call.request.json(ReleaseRequest))
+    name, view = request.application.name, deps.store.view()
+    if request.build is not None:
+        check_may_build(call.identity, view, namespace)
+        if request.build.params.secrets:
+            raise BadRequest("build secrets are never stored: build the image first, and release its name")
+    parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
+    return start_operation(deps, call, namespace, operation_spec(RELEASE, f"deployment/{name}", parameters))
+
+
+async def _checked(
+    deps: FeatureDeps, call: Call, request: ReleaseRequest, *, is_built_later: bool = False
+) -> ReleaseRequest:
+    """Return the request for the namespace of the path, once it is authorized and valid."""
+    app = replace(request.application, namespace=call.rest[0])
+    if not call.may(Attributes("update", "apps", "deployments", namespace=app.namespace, name=app.name)):
+        call.require(Attributes("create", "apps", "deployments", namespace=app.namespace))
+    # The image may have the port.
+    check_application(replace(app, port=app.port or 1, image="unbuilt" if is_built_later else app.image))
+    await deps.store.read_barrier()
+    await wait_for_key(deps.store)
+    return replace(request, application=app)
+
+
+async def _check_leader(deps: FeatureDeps) -> None:
+    """Raise OlderMasters if the leader, which an upgrade restarts last, would never start the release."""
+    described = await deps.masters.describe()
+    leader = described["leader"]
+    version = next((each.get("version", "") for each in described["masters"] if each["name"] == leader), "")
+    if version != __version__ and version.startswith(_WITHOUT_RELEASES):
+        raise OlderMasters(
+            f"nothing was deployed, because the leader, {leader}, still runs version {version}. "
+            "Finish the upgrade with `orchestr8 upgrade`, or first make an upgraded master the leader: "
+            f"orchestr8 master transfer-leadership --to {described['answeredBy']}"
+        )
