@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from orchestr8 import limits
 from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.applications.hosts import HostChange
-from orchestr8.applications.objects import Application
+from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
 
 T = TypeVar("T", bound=msgspec.Struct)
@@ -104,5 +104,5 @@ def with_earlier_options(new: ReleaseRequest, earlier: ReleaseRequest) -> Releas
 def without_options(release: ReleaseRequest) -> ReleaseRequest:
     """Return the request for a later commit. The Deployment remembers the options, with any changes since."""
     app = release.application
-    plain = Application(name=app.name, namespace=app.namespace, image="", origin=app.origin)
+    plain = DeployOptions(name=app.name, namespace=app.namespace, image="", origin=app.origin)
     return ReleaseRequest(application=plain, timeout_seconds=release.timeout_seconds)

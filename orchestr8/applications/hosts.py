@@ -14,7 +14,7 @@ from typing import NamedTuple
 from orchestr8.api.well_known import HOST_APPROVALS
 from orchestr8.applications.objects import (
     REDIRECT_HOSTS,
-    Application,
+    DeployOptions,
     Document,
     annotations_of,
     normalize_host,
@@ -36,7 +36,7 @@ class HostChange(NamedTuple):
     removed: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, app: Application) -> HostChange:
+    def of(cls, app: DeployOptions) -> HostChange:
         lists = (
             tuple(map(normalize_host, each)) for each in (app.other_hosts, app.redirected_hosts, app.removed_hosts)
         )

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.images.names import parse
 from orchestr8.applications.facts import ImageFacts
-from orchestr8.applications.objects import Application, Document, annotations_of, main_container, set_annotation
+from orchestr8.applications.objects import DeployOptions, Document, annotations_of, main_container, set_annotation
 
 IMAGE_ID = "orchestr8.io/image-id"  # on a pod template whose image cannot be named by a digest
 
 
-def pull_policies(app: Application, live: Document | None) -> Sequence[str]:
+def pull_policies(app: DeployOptions, live: Document | None) -> Sequence[str]:
     """Return the pull policies with which to inspect ``app.image``. Try the second one only if the first one fails.
 
     A version tag may have been put on the nodes by hand, so it can be deployed without a registry.

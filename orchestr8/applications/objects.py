@@ -61,7 +61,7 @@ class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     dockerfile: str = ""
 
 
-class Application(
+class DeployOptions(
     msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
 ):
     """An application. It gets a Service if it has a ``port``, and an Ingress if it also has a ``host``.
@@ -104,7 +104,7 @@ class Application(
     is_name_implied: bool = False  # the name is that of a directory or image, which other applications may share
 
 
-def application_objects(app: Application) -> list[Document]:
+def application_objects(app: DeployOptions) -> list[Document]:
     """Return the application's objects in the order in which to create them. Raises Invalid."""
     check_application(app)
     objects = [_claim(app, app.volume)] if app.volume else []
@@ -118,7 +118,7 @@ def application_objects(app: Application) -> list[Document]:
     return objects
 
 
-def check_application(app: Application) -> None:
+def check_application(app: DeployOptions) -> None:
     """Raise Invalid with one cause for each invalid field, such as ``port``, ``env[NAME]`` or ``volume.path``."""
     checks: list[tuple[str, object, str]] = [
         ("name", app.name, syntax.label_1035(app.name)),
@@ -161,7 +161,7 @@ def check_application(app: Application) -> None:
         raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
 
 
-def _host_checks(app: Application) -> list[tuple[str, object, str]]:
+def _host_checks(app: DeployOptions) -> list[tuple[str, object, str]]:
     served = (*filter(None, [app.host]), *app.other_hosts)
     hosts = (*served, *app.redirected_hosts, *app.removed_hosts)
     if hosts[_HOSTS_MAX:]:
@@ -233,11 +233,11 @@ def _variable_problem(name: str, value: str) -> str:
     return "a variable's value must not contain a NUL character" if "\0" in value else ""
 
 
-def _labels(app: Application) -> dict[str, str]:
+def _labels(app: DeployOptions) -> dict[str, str]:
     return {APPLICATION_LABEL: app.name}
 
 
-def _object(api_version: str, kind: str, app: Application, spec: Document, name: str = "") -> Document:
+def _object(api_version: str, kind: str, app: DeployOptions, spec: Document, name: str = "") -> Document:
     metadata = {"name": name or app.name, "namespace": app.namespace, "labels": _labels(app)}
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
 
@@ -269,7 +269,7 @@ def set_annotation(document: Document, name: str, value: str) -> None:
         document["metadata"]["annotations"] = annotations
 
 
-def _claim(app: Application, volume: ApplicationVolume) -> Document:
+def _claim(app: DeployOptions, volume: ApplicationVolume) -> Document:
     # ReadWriteOnce would allow a second writer on the same node, after scaling up or while a deleted pod terminates.
     spec: Document = {
         "accessModes": ["ReadWriteOncePod"],
@@ -283,7 +283,7 @@ def _claim(app: Application, volume: ApplicationVolume) -> Document:
     return claim
 
 
-def _deployment(app: Application) -> Document:
+def _deployment(app: DeployOptions) -> Document:
     """Return the Deployment. It needs no preStop hook, because nodes drain a terminating pod before they signal it."""
     metadata: Document = {"labels": _labels(app)}
     # Service links would set variables such as SHOP_PORT, which applications mistake for their own settings.
@@ -306,7 +306,7 @@ def _deployment(app: Application) -> Document:
     return _object("apps/v1", "Deployment", app, spec)
 
 
-def _container(app: Application) -> Document:
+def _container(app: DeployOptions) -> Document:
     container: Document = {"name": app.name, "image": app.image}
     if app.is_image_loaded:
         container["imagePullPolicy"] = "IfNotPresent"  # the tag `latest` would default to Always

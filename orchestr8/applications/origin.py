@@ -11,8 +11,8 @@ import msgspec
 
 from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.applications.objects import (
-    Application,
     ApplicationOrigin,
+    DeployOptions,
     Document,
     annotations_of,
     main_container,
@@ -43,7 +43,7 @@ def recorded_origin(workload: Document) -> ApplicationOrigin | None:
     return None
 
 
-def check_same_application(app: Application, deployment: Document, hosts: Sequence[str]) -> None:
+def check_same_application(app: DeployOptions, deployment: Document, hosts: Sequence[str]) -> None:
     """Raise Conflict if ``app`` may only share its name with the Deployment, which serves ``hosts``."""
     if not app.is_name_implied or app.origin is None:
         return

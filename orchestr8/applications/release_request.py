@@ -16,7 +16,7 @@ from orchestr8.api.images.builds import BuildParams, ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
-from orchestr8.applications.objects import Application, Document, set_annotation
+from orchestr8.applications.objects import DeployOptions, Document, set_annotation
 from orchestr8.applications.update import (
     CLAIM,
     change_warnings,
@@ -48,7 +48,7 @@ class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", 
     - ``timeout_seconds``: the limit of the release command, and again of the rollout.
     """
 
-    application: Application
+    application: DeployOptions
     details: ImageDetails | None = None
     build: PendingBuild | None = None
     release_command: _Text | None = None

@@ -20,8 +20,8 @@ from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host, u
 from orchestr8.applications.objects import (
     PORT_NAME,
     ROLLING_UPDATE,
-    Application,
     ApplicationVolume,
+    DeployOptions,
     Document,
     annotations_of,
     application_objects,
@@ -55,7 +55,7 @@ def object_names(application: str, volume: ApplicationVolume | None = None) -> d
 
 
 def desired_objects(
-    app: Application,
+    app: DeployOptions,
     live: Mapping[str, Document],
     image_ports: Sequence[int] = (),
     facts: ApplicationFacts = _NO_FACTS,
@@ -85,7 +85,7 @@ def desired_objects(
     return objects
 
 
-def change_warnings(app: Application, deployment: Document) -> list[str]:
+def change_warnings(app: DeployOptions, deployment: Document) -> list[str]:
     """Return the effects of deploying ``app`` as ``deployment`` that the user may not expect."""
     return [
         f"{name} in the env file has no effect, because it is also set directly. "
@@ -96,7 +96,7 @@ def change_warnings(app: Application, deployment: Document) -> list[str]:
 
 
 def _apply_facts(
-    app: Application, desired: Document, live: Document | None, hosts: Sequence[str], facts: ApplicationFacts
+    app: DeployOptions, desired: Document, live: Document | None, hosts: Sequence[str], facts: ApplicationFacts
 ) -> None:
     """Make the pod template depend on the image's content, the variables' values and the host name."""
     is_same_template = live is not None and desired["spec"]["template"] == live["spec"]["template"]
@@ -134,7 +134,7 @@ def _are_pods_current(live: Document, facts: ApplicationFacts) -> bool:
     )
 
 
-def _volume_to_write(app: Application, volume: ApplicationVolume, deployment: Document) -> ApplicationVolume | None:
+def _volume_to_write(app: DeployOptions, volume: ApplicationVolume, deployment: Document) -> ApplicationVolume | None:
     """Return the volume, or None if another one already serves its path. Raises Conflict rather than drop a mount."""
     name, path = volume_name(volume), posixpath.normpath(volume.path)
     mounts = main_container(deployment).get("volumeMounts", ())
@@ -190,7 +190,7 @@ def check_not_deleted(live: Document) -> None:
         raise Conflict(f"{live['kind']} {meta['name']} is being deleted: {advice}")
 
 
-def _updated(app: Application, new: Document, live: Document | None, hosts: HostChange) -> Document:
+def _updated(app: DeployOptions, new: Document, live: Document | None, hosts: HostChange) -> Document:
     if live is not None:
         check_ownership(app.name, live)
         check_not_deleted(live)
@@ -220,7 +220,7 @@ def _updated(app: Application, new: Document, live: Document | None, hosts: Host
     return result
 
 
-def _update_deployment(app: Application, spec: Document, new: Document) -> None:
+def _update_deployment(app: DeployOptions, spec: Document, new: Document) -> None:
     if spec.get("paused"):
         raise Conflict(f"the rollout is paused: orchestr8 rollout resume deploy/{app.name} -n {app.namespace}")
     if app.replicas is not None:
@@ -244,7 +244,7 @@ def _update_deployment(app: Application, spec: Document, new: Document) -> None:
         spec["strategy"] = {"type": "Recreate"}
 
 
-def _update_container(app: Application, container: Document, new: Document) -> None:
+def _update_container(app: DeployOptions, container: Document, new: Document) -> None:
     had_port = any(each.get("name") == PORT_NAME for each in container.get("ports", ()))
     if app.is_image_loaded:
         container["imagePullPolicy"] = new["imagePullPolicy"]

@@ -21,7 +21,7 @@ from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.objects import (
     APPLICATION_LABEL,
-    Application,
+    DeployOptions,
     Document,
     annotations_of,
     main_container,
@@ -62,14 +62,14 @@ def env_file_options(paths: tuple[str, ...]) -> str:
     return " ".join(f"--env-file {shlex.quote(each)}" for each in paths)
 
 
-def sources_to_read(app: Application, live: Document | None) -> list[tuple[str, str]]:
+def sources_to_read(app: DeployOptions, live: Document | None) -> list[tuple[str, str]]:
     """Return the kind and name of each object that belongs in ``ApplicationFacts.sources`` if it exists."""
     sources = [("Secret", name) for name in (*app.env_secrets, *app.databases.values())]
     sources += [(kind, name) for kind, name, _ in variable_references(live["spec"]["template"])] if live else []
     return sorted({*sources, ("Secret", _key_name(app))}) if sources or app.env_file or app.secret_env else []
 
 
-def new_secrets(app: Application, live: Document | None, facts: ApplicationFacts) -> list[Document]:
+def new_secrets(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> list[Document]:
     """Return the Secrets to create before the application's other objects."""
     secrets = []
     if sources_to_read(app, live) and facts.sources is not None and not facts.source("Secret", _key_name(app)):
@@ -79,7 +79,7 @@ def new_secrets(app: Application, live: Document | None, facts: ApplicationFacts
     return secrets
 
 
-def update_variables(app: Application, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
+def update_variables(app: DeployOptions, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
     """Remove the variables that ``app`` unsets or makes secret, and refer to its own Secret."""
     template, container = deployment["spec"]["template"], main_container(deployment)
     removed = {*app.unset_env, *app.secret_env} - app.env.keys()
@@ -100,7 +100,7 @@ def update_variables(app: Application, deployment: Document, live: Document | No
             container[field] = items
 
 
-def record_values(app: Application, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
+def record_values(app: DeployOptions, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
     """Change the pod template unless the running pods have the current values of their variables."""
     if facts.sources is None:
         return
@@ -118,7 +118,7 @@ def record_values(app: Application, deployment: Document, live: Document | None,
 
 
 def variable_warnings(
-    app: Application, deployment: Document, live: Document | None, facts: ApplicationFacts
+    app: DeployOptions, deployment: Document, live: Document | None, facts: ApplicationFacts
 ) -> Iterator[str]:
     """Describe the values of an env file or Secret that the planned Deployment does not use."""
     if _skips_env_file(app, live, facts):
@@ -147,7 +147,7 @@ def variable_sources(
     return sources
 
 
-def unapplied_values(app: Application, live: Document, facts: ApplicationFacts) -> Iterator[str]:
+def unapplied_values(app: DeployOptions, live: Document, facts: ApplicationFacts) -> Iterator[str]:
     """Describe the new values that the running pods lack after a failed release."""
     if _changed_own_secret(app, live, facts):
         yield "the new secret variables were not applied, so the application keeps their earlier values"
@@ -194,7 +194,7 @@ def _start_times(facts: ApplicationFacts) -> Iterator[str]:
     return filter(None, (each.get("running", {}).get("startedAt") for each in states))
 
 
-def _with_new_secrets(app: Application, live: Document | None, facts: ApplicationFacts) -> ApplicationFacts:
+def _with_new_secrets(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> ApplicationFacts:
     return msgspec.structs.replace(facts, sources=(*new_secrets(app, live, facts), *(facts.sources or ())))
 
 
@@ -206,7 +206,7 @@ def _values(template: Document, facts: ApplicationFacts) -> list[object]:
     return values
 
 
-def _digest(app: Application, facts: ApplicationFacts, values: object) -> str:
+def _digest(app: DeployOptions, facts: ApplicationFacts, values: object) -> str:
     return hmac.new(_key(app, facts).encode(), json.dumps(values, sort_keys=True).encode(), "sha256").hexdigest()[:20]
 
 
@@ -224,7 +224,7 @@ def _written_at(source: Document) -> str:
     return str(max([metadata.get("creationTimestamp", ""), *(each.get("time", "") for each in entries)]))
 
 
-def _changed_own_secret(app: Application, live: Document | None, facts: ApplicationFacts) -> Document | None:
+def _changed_own_secret(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> Document | None:
     """Return the next version of the application's own Secret, or None if its values stay the same."""
     current, env_file = _own_data(live, facts), None if _skips_env_file(app, live, facts) else app.env_file
     kept = {key: value for key, value in current.items() if env_file is None and key not in app.unset_env}
@@ -239,7 +239,7 @@ def _own_data(live: Document | None, facts: ApplicationFacts) -> dict[str, str]:
     return (facts.source("Secret", name) or {}).get("data") or {}
 
 
-def _skips_env_file(app: Application, live: Document | None, facts: ApplicationFacts) -> bool:
+def _skips_env_file(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> bool:
     """Return whether a file that the user did not name would discard an edit, such as one made in the dashboard."""
     current = _own_data(live, facts)
     is_replacing = app.is_env_file_implied and current not in ({}, _encoded(app.env_file or {}))
@@ -252,16 +252,16 @@ def _env_files(deployment: Document | None) -> _EnvFiles:
     return _EnvFiles()
 
 
-def _key_name(app: Application) -> str:
+def _key_name(app: DeployOptions) -> str:
     return f"{app.name}-digest-key"
 
 
-def _key(app: Application, facts: ApplicationFacts) -> str:
+def _key(app: DeployOptions, facts: ApplicationFacts) -> str:
     stored = (facts.source("Secret", _key_name(app)) or {}).get("data", {}).get("key")
     return base64.b64decode(stored).decode(errors="replace") if stored else facts.random[:_KEY_DIGITS]
 
 
-def _secret(app: Application, name: str, values: dict[str, str], labels: dict[str, str]) -> Document:
+def _secret(app: DeployOptions, name: str, values: dict[str, str], labels: dict[str, str]) -> Document:
     metadata = {"name": name, "namespace": app.namespace, "labels": {APPLICATION_LABEL: app.name, **labels}}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": _encoded(values)}
 

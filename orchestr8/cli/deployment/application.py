@@ -13,7 +13,7 @@ from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.applications.facts import ApplicationFacts, ImageFacts
 from orchestr8.applications.hosts import HostChange, main_host
-from orchestr8.applications.objects import APPLICATION_LABEL, Application, Document, check_application
+from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, check_application
 from orchestr8.applications.release_request import (
     PORT_HINT,
     ReleaseRequest,
@@ -142,7 +142,7 @@ def _show_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, st
         sender.show(reference(cluster, kind, names[kind]), as_manifest(each), "")
 
 
-def _check_options(app: Application) -> None:
+def _check_options(app: DeployOptions) -> None:
     try:
         check_application(app)
     except Invalid as error:
@@ -162,7 +162,7 @@ def _plan(
         raise Failure(port_problem(request), PORT_HINT, exit_code=2) from error
 
 
-def _require_secrets(cluster: Cluster, app: Application) -> None:
+def _require_secrets(cluster: Cluster, app: DeployOptions) -> None:
     for name in app.env_secrets:
         with contextlib.suppress(Forbidden):
             if not read_objects(cluster, {"Secret": name}):

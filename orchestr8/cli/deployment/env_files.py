@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from orchestr8.applications.objects import Application, Document
+from orchestr8.applications.objects import DeployOptions, Document
 from orchestr8.applications.variables import env_file_options, remembered_env_files
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -16,7 +16,7 @@ from orchestr8.cli.objects.env_files import read_env_files
 from orchestr8.util.terminal_text import sanitized
 
 
-def with_env_files(app: Application, paths: Sequence[str]) -> Application:
+def with_env_files(app: DeployOptions, paths: Sequence[str]) -> DeployOptions:
     """Return the application with the variables of these files. `--env-file /dev/null` leaves nothing to remember."""
     if not paths:
         return app
@@ -24,7 +24,7 @@ def with_env_files(app: Application, paths: Sequence[str]) -> Application:
     return replace(app, env_file=read_env_files(paths), env_file_paths=tuple(absolute))
 
 
-def with_remembered_env_files(app: Application, deployment: Document | None, directory: Path | None) -> Application:
+def with_remembered_env_files(app: DeployOptions, deployment: Document | None, directory: Path | None) -> DeployOptions:
     """Read the files of the last `--env-file` again if they are in the deployed directory, and warn otherwise.
 
     The cluster supplies the paths, so it must not be able to name any other file. The paths are absolute, so the

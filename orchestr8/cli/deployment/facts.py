@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from orchestr8.applications.facts import ApplicationFacts, ImageFacts
-from orchestr8.applications.objects import APPLICATION_LABEL, Application, Document
+from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document
 from orchestr8.applications.variables import sources_to_read
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import read_objects
@@ -13,7 +13,9 @@ from orchestr8.cli.display import output
 from orchestr8.errors import Forbidden
 
 
-def read_facts(cluster: Cluster, app: Application, live: Document | None, image: ImageFacts | None) -> ApplicationFacts:
+def read_facts(
+    cluster: Cluster, app: DeployOptions, live: Document | None, image: ImageFacts | None
+) -> ApplicationFacts:
     sources: tuple[Document, ...] | None = None
     try:
         found = (read_objects(cluster, {kind: name}) for kind, name in sources_to_read(app, live))

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from orchestr8 import limits
 from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, PREVIEWS_MAX, FollowRequest, GitBuild, GitLocation
-from orchestr8.applications.objects import Application, ApplicationOrigin, ApplicationVolume
+from orchestr8.applications.objects import ApplicationOrigin, ApplicationVolume, DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
@@ -223,7 +223,7 @@ def _deploy_branch(
 def _release_request(
     cluster: Cluster, default_name: str, origin: ApplicationOrigin | None, options: dict[str, Any], wait_seconds: float
 ) -> ReleaseRequest:
-    app = Application(
+    app = DeployOptions(
         name=options["name"] or default_name,
         namespace=cluster.namespace,
         image=options["image"] or "",

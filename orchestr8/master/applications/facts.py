@@ -15,7 +15,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DOCKER_FEATURE
 from orchestr8.applications import images
 from orchestr8.applications.facts import ApplicationFacts, ImageFacts
-from orchestr8.applications.objects import APPLICATION_LABEL, Application, Document
+from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document
 from orchestr8.applications.variables import sources_to_read, unapplied_values
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.object_client import RequestRejected
@@ -30,7 +30,7 @@ _START_SECONDS = 30.0  # how long a pod may take to reach a node
 
 
 async def read_facts(
-    session: ReleaseSession, app: Application, live: Document | None, image: ImageFacts | None, random: str
+    session: ReleaseSession, app: DeployOptions, live: Document | None, image: ImageFacts | None, random: str
 ) -> ApplicationFacts:
     """Read the sources of variables and the pods. They stay unknown if the requester may not read them."""
     try:
@@ -52,7 +52,7 @@ async def warn_about_unapplied_values(session: ReleaseSession) -> None:
             session.warn(*(unapplied_values(app, live, facts) if facts.sources else ()))
 
 
-async def find_image_facts(session: ReleaseSession, app: Application, live: Document | None) -> ImageFacts | None:
+async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Document | None) -> ImageFacts | None:
     """Return what the name of an image that this release did not build refers to. Raises OperationFailed."""
     loaded = find_loaded_image(session.view, app.image)
     loaded = loaded if loaded is not None and loaded.is_usable_in(session.namespace) else None

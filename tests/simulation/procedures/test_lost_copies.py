@@ -13,7 +13,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
 from orchestr8.applications.git_release import FollowRequest, GitLocation
-from orchestr8.applications.objects import Application
+from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.cluster import with_cluster
 from orchestr8.cli.deps import CommandDeps
@@ -35,7 +35,7 @@ URL = "https://git.example.org/shop.git"
 async def follow_with_preview(cluster):
     """Store the source as `deploy URL --previews` leaves it. The simulation has neither git nor builds."""
     deps, view = cluster.world.api()[0], cluster.view
-    release = ReleaseRequest(application=Application(name="shop", namespace="default", image=""))
+    release = ReleaseRequest(application=DeployOptions(name="shop", namespace="default", image=""))
     released = record.CommitRelease(commit="a" * 40, operation="first", generation=0, started_at=deps.clock.now())
     source = record.Source(
         namespace="default",

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.applications.objects import Application, ApplicationVolume
+from orchestr8.applications.objects import ApplicationVolume, DeployOptions
 from orchestr8.applications.update import CLAIM, desired_objects, main_container
 from orchestr8.errors import Conflict, Invalid
 
@@ -15,7 +15,7 @@ DATA = ApplicationVolume(path="/data")
 
 
 def deployed(live: dict[str, Any], image_ports: tuple[int, ...] = (), **fields: Any) -> dict[str, Any]:
-    app = Application(**{"name": "shop", "image": "shop:1", **fields})
+    app = DeployOptions(**{"name": "shop", "image": "shop:1", **fields})
     return live | {each["kind"]: each for each in desired_objects(app, live, image_ports)}
 
 

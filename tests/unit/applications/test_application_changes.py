@@ -17,7 +17,7 @@ from orchestr8.applications.facts import ApplicationFacts, ImageFacts
 from orchestr8.applications.followers import derived_template, updated_follower
 from orchestr8.applications.health import has_failed_health_check
 from orchestr8.applications.images import image_facts
-from orchestr8.applications.objects import Application, ApplicationOrigin, ApplicationVolume, main_container
+from orchestr8.applications.objects import ApplicationOrigin, ApplicationVolume, DeployOptions, main_container
 from orchestr8.applications.origin import repository_name
 from orchestr8.applications.update import desired_objects, object_names
 from orchestr8.applications.variables import new_secrets
@@ -62,7 +62,7 @@ class World:
 
     def deploy(self, facts: ImageFacts | None = None, *, is_released: bool = False, **fields: Any) -> bool:
         """Return whether the pods restart. An earlier release knew no facts."""
-        app = Application(**{"name": "shop", "image": "shop", "port": 80, **fields})
+        app = DeployOptions(**{"name": "shop", "image": "shop", "port": 80, **fields})
         names = object_names(app.name, app.volume).items()
         live = {kind: self.objects[kind, name] for kind, name in names if (kind, name) in self.objects}
         sources = None if is_released else tuple(each for each in self.objects.values() if each["kind"] == "Secret")

@@ -7,7 +7,7 @@ import pytest
 
 from orchestr8.applications.git_release import FollowRequest, GitLocation, with_earlier_options
 from orchestr8.applications.hosts import HostChange, host_warnings, ingress_hosts, redirected_hosts
-from orchestr8.applications.objects import Application, ApplicationOrigin
+from orchestr8.applications.objects import ApplicationOrigin, DeployOptions
 from orchestr8.applications.origin import dockerfile_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import desired_objects
@@ -21,7 +21,7 @@ def application(words, **fields):
     hosts = [each for each in words.split() if each[0] != ">"]
     change = parse_hosts(hosts, [each[1:] for each in words.split() if each[0] == ">"])
     lists = dict(zip(("host", "other_hosts", "redirected_hosts", "removed_hosts"), change, strict=True))
-    return Application(name="shop", image="shop:1", port=80, **lists, **fields)
+    return DeployOptions(name="shop", image="shop:1", port=80, **lists, **fields)
 
 
 def deployed(*commands, **fields):

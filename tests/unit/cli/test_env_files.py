@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from orchestr8.applications.objects import Application
+from orchestr8.applications.objects import DeployOptions
 from orchestr8.cli.deployment.env_files import with_remembered_env_files
 
 
@@ -33,7 +33,7 @@ def test_cluster_can_name_only_a_file_in_the_deployed_directory(tmp_path, monkey
     deployment = {
         "metadata": {"annotations": {"orchestr8.io/env-files": json.dumps({"paths": [path.format(tmp_path)]})}}
     }
-    app = with_remembered_env_files(Application(name="shop", image="shop"), deployment, shop)
+    app = with_remembered_env_files(DeployOptions(name="shop", image="shop"), deployment, shop)
     printed = capsys.readouterr().err
     assert app.env_file == ({"A": "1"} if is_read else None)
     assert ("keep their earlier values" in printed) != is_read and "\x1b" not in printed

@@ -1,6 +1,6 @@
 """Turn the Deploy form into a plan, and validate it in dry runs with the caller's permissions.
 
-    POST /orchestr8/v1/deploy-plan/NAMESPACE/image      an ``Application`` -> ``DeployPlan``
+    POST /orchestr8/v1/deploy-plan/NAMESPACE/image      an ``DeployOptions`` -> ``DeployPlan``
     POST /orchestr8/v1/deploy-plan/NAMESPACE/compose    a ``ComposeForm``  -> ``DeployPlan``
 
 This route changes nothing. The page writes the objects through the Kubernetes API after the user has seen them.
@@ -19,7 +19,7 @@ from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.validation import syntax
 from orchestr8.applications.hosts import HostChange, host_warnings, main_host, opened_hosts
-from orchestr8.applications.objects import Application, check_application, host_problem, normalize_host
+from orchestr8.applications.objects import DeployOptions, check_application, host_problem, normalize_host
 from orchestr8.applications.update import desired_objects, main_container, object_names
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.compose.file_versions import REVISION_KINDS
@@ -54,7 +54,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     _check_field("namespace", syntax.label(namespace))
     planner = _Planner(deps, call, namespace)
     if source == "image":
-        plan = await planner.plan_image(call.request.json(Application))
+        plan = await planner.plan_image(call.request.json(DeployOptions))
     else:
         plan = await planner.plan_compose(call.request.json(ComposeForm))
     if plan.host:
@@ -74,7 +74,7 @@ class _Planner:
         self._client = ObjectClient(deps, call.api)
         self._live: dict[tuple[str, str], Document] = {}
 
-    async def plan_image(self, app: Application) -> DeployPlan:
+    async def plan_image(self, app: DeployOptions) -> DeployPlan:
         app = replace(app, namespace=self._namespace)
         check_application(app)
         for kind, name in object_names(app.name).items():

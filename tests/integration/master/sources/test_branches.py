@@ -8,7 +8,7 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.operation import FAILED, SUCCEEDED, ReleaseParameters
-from orchestr8.applications.objects import Application, application_objects
+from orchestr8.applications.objects import DeployOptions, application_objects
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
@@ -71,7 +71,7 @@ class Shop:
 
     async def finish(self, phase):
         if phase == SUCCEEDED and not (await self.api.request("GET", DEPLOYMENTS))["items"]:
-            await self.api.request("POST", DEPLOYMENTS, application_objects(Application(name="shop", image="v1"))[0])
+            await self.api.request("POST", DEPLOYMENTS, application_objects(DeployOptions(name="shop", image="v1"))[0])
         self.set_status(phase=phase, message="it crashed" * (phase == FAILED), result={"image": "v1"})
         await self.leader.until(lambda: self.releases[0].phase == phase)
 
