@@ -113,6 +113,7 @@ AREAS = {
     ),
     "databases": Area(
         "master/clones master/databases applications/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
+        "integration/applications "
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
         "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py "

@@ -210,6 +210,7 @@ class _Release:
     async def _start_command(self) -> None:
         if self._state.runs_command:
             await self._write_objects(_EARLY_KINDS)
+            await rollout.wait_for_databases(self._session)
             await command.start_command(self._session, deployment_in(await self._plan(await self._read())))
 
     async def _finish_command(self) -> None:

@@ -13,6 +13,7 @@ from orchestr8.api.network.request_holds import BACKLOG_SECONDS, held_namespaces
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.operation import TIMED_OUT
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.applications.release_request import deployment_in
 from orchestr8.applications.update import CLAIM
@@ -32,7 +33,7 @@ from orchestr8.master.applications.pods import (
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
 from orchestr8.master.controllers.workloads.rollout import rollout_bounds
-from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.operations.requested import OperationFailed, wait_for_starting
 from orchestr8.master.state.batches import TransactionStep, key_of, put
 from orchestr8.master.storage.rollback.steps import replacing_all_pods
 from orchestr8.store.view import View
@@ -103,6 +104,12 @@ async def wait_for_held_requests(session: ReleaseSession) -> None:
             await session.pause("waiting for a pod that is restarting")
     if has_waited:
         await session.pause("sending the held requests", BACKLOG_SECONDS)
+
+
+async def wait_for_databases(session: ReleaseSession) -> None:
+    """A database may have been restarted during the build, which no edit is refused for."""
+    deployments = (each.metadata for each in session.view.list(Deployment, session.namespace))
+    await wait_for_starting(session.run, [each.name for each in deployments if DATABASE_LABEL in each.labels])
 
 
 async def wait_until_stopped(session: ReleaseSession) -> None:

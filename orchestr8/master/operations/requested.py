@@ -11,7 +11,7 @@ never runs again over data that pods have written since.
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, NamedTuple, NoReturn, TypeVar
@@ -312,15 +312,20 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
         await trio.sleep(POLL_SECONDS)
     uses = kind.declare(run.deps.store.view(), run.operation)
     awaited = [each.name for each in uses if each.kind == "Deployment" and (has_waited or each.must_be_ready)]
+    await wait_for_starting(run, awaited)
+
+
+async def wait_for_starting(run: OperationRun, deployments: Collection[str]) -> None:
+    """Let the Deployments that are starting become ready, for a limited time."""
     schedule_by = trio.current_time() + _SCHEDULE_SECONDS
     with trio.move_on_after(_READY_SECONDS):
-        for name in awaited:
+        for name in deployments:
             while pods := _starting_pods(run.deps.store.view(), run.operation.namespace, name):
                 if trio.current_time() > schedule_by and not any(pod.spec.node_name for pod in pods):
                     break
                 run.progress.step(f"waiting for deployment/{name} to start")
                 await trio.sleep(POLL_SECONDS)
-    if awaited:
+    if deployments:
         await run.deps.wait_for_rules(run.operation.namespace)
 
 
