@@ -8,15 +8,18 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
-from orchestr8.api.images.builds import BuildParams, ImageDetails
+from orchestr8.api.application import ApplicationSource
+from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.applications.databases.objects import DatabaseRequest
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
 from orchestr8.applications.objects import DeployOptions, Document, set_annotation
+from orchestr8.applications.project_request import PendingBuild, ProjectRequest
 from orchestr8.applications.update import (
     CLAIM,
     change_warnings,
@@ -33,16 +36,15 @@ _PLAIN_COMMAND = re.compile(r"(?!(?:cd|eval|exec|exit|export|set|source|\.)(?: |
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
 
 
-class PendingBuild(msgspec.Struct, frozen=True):
-    """A build whose context has been uploaded to ``node``. The leader supplies the pod."""
-
-    node: str
-    params: BuildParams
-
-
-class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+class ReleaseRequest(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
+):
     """A release. With ``build``, the application's image is the name to give to the result.
 
+    With a ``project`` or a ``database``, ``application`` has only the name, the host names, the port and the origin.
+
+    - ``source``: what the Application records about the files, for the next `deploy`.
+    - ``deleted_data``: what to do if a new claim's name has earlier data. Clients of version 0.2 decide by themselves.
     - ``details``: what the client knows about the image.
     - ``release_command``: None keeps the remembered command, and "" removes it.
     - ``timeout_seconds``: the limit of the release command, and again of the rollout.
@@ -51,6 +53,10 @@ class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", 
     application: DeployOptions
     details: ImageDetails | None = None
     build: PendingBuild | None = None
+    project: ProjectRequest | None = None
+    database: DatabaseRequest | None = None
+    source: ApplicationSource | None = None
+    deleted_data: Literal["refuse", "restore", "warn", "ignore"] = "ignore"
     release_command: _Text | None = None
     change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""
     timeout_seconds: Annotated[float, msgspec.Meta(ge=0, le=7 * 86_400)] = 300.0

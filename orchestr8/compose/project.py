@@ -6,10 +6,11 @@ import graphlib
 import re
 import stat
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from orchestr8.applications.project_request import ProjectSettings
 from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.manifests.manifest_text import ManifestError
@@ -42,6 +43,7 @@ class Project:
     configs: Mapping[str, Model]
     unset_variables: tuple[str, ...]
     all_secrets: Mapping[str, Model]  # including those that only builds use
+    settings: ProjectSettings = field(default_factory=ProjectSettings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +71,7 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
     try:
         order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
         services = {name: _with_files_read(everything[name], files) for name in order}
-        used = {section: _used(section, model, services) for section in _SECTIONS}
+        used: dict[str, Any] = {section: _used(section, model, services) for section in _SECTIONS}
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
     unset = tuple(sorted(files.unset))

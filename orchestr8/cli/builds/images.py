@@ -19,7 +19,7 @@ from orchestr8.applications.build_objects import (
     built_object_name,
 )
 from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
-from orchestr8.applications.release_request import PendingBuild
+from orchestr8.applications.project_request import PendingBuild
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import (
     LOADED_IMAGES,

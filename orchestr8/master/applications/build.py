@@ -12,7 +12,7 @@ from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.operation import BUILD_LOG, NOTE
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod
-from orchestr8.applications.release_request import PendingBuild
+from orchestr8.applications.project_request import PendingBuild
 from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.object_client import RequestRejected

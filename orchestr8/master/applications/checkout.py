@@ -21,7 +21,8 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import build_inputs_digest
 from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
 from orchestr8.applications.objects import Document
-from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, PendingBuild, ReleaseRequest
+from orchestr8.applications.project_request import PendingBuild
+from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
 from orchestr8.errors import Unavailable
 from orchestr8.master.applications.build import reuse_image
 from orchestr8.master.applications.pods import loaded_on, ready_nodes

@@ -1,0 +1,136 @@
+"""Application, which holds everything that `deploy` is told. Like Operation, it is a bundled custom kind."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.operation import GROUP
+
+KIND, PLURAL = "Application", "applications"
+API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
+HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
+
+
+class _Fields(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    pass
+
+
+class UploadSource(_Fields, frozen=True):
+    """The absolute ``directory`` on the user's computer, and its git remote with the path in it."""
+
+    directory: str = ""
+    repository: str = ""
+
+
+class GitSource(_Fields, frozen=True):
+    """A directory of a branch. ``secret`` names the Secret with git's credentials."""
+
+    url: str
+    branch: str = ""
+    path: str = ""
+    secret: str = ""
+    every_seconds: int = 0
+
+
+class BuildOptions(_Fields, frozen=True):
+    """``args_secret`` names a Secret with the build arguments. ``secrets`` has the values of --build-secret."""
+
+    dockerfile: str = ""
+    target: str = ""
+    args_secret: str = ""
+    secrets: tuple[str, ...] = ()
+    local: bool = False
+
+
+class ComposeOptions(_Fields, frozen=True):
+    """``project`` is Compose's name for the project. ``service`` receives the requests for the host names."""
+
+    project: str = ""
+    files: tuple[str, ...] = ()
+    profiles: tuple[str, ...] = ()
+    env_files: tuple[str, ...] = ()
+    service: str = ""
+
+
+class ApplicationSource(_Fields, frozen=True):
+    """One of ``image``, ``upload`` and ``git``. With ``compose``, the files are a Compose project."""
+
+    image: str = ""
+    upload: UploadSource | None = None
+    git: GitSource | None = None
+    build: BuildOptions | None = None
+    compose: ComposeOptions | None = None
+
+
+class VolumeSpec(_Fields, frozen=True):
+    path: str
+    name: str = ""
+    size: str = ""
+    storage_class: str = ""
+
+
+class WorkerSpec(_Fields, frozen=True):
+    name: str
+    command: tuple[str, ...] = ()
+    replicas: int | None = None
+
+
+class CronJobSpec(_Fields, frozen=True):
+    name: str
+    schedule: str
+    command: tuple[str, ...] = ()
+
+
+class PreviewsSpec(_Fields, frozen=True):
+    branches: tuple[str, ...] = ()
+    limit: int = 0
+
+
+class ApplicationSpec(_Fields, frozen=True):
+    """The first of ``hosts`` is the main name, and ``redirects`` lead there. ``databases`` is keyed by variable."""
+
+    source: ApplicationSource = ApplicationSource()
+    hosts: tuple[str, ...] = ()
+    redirects: tuple[str, ...] = ()
+    port: int | None = None
+    health_path: str = ""
+    replicas: int | None = None
+    env: dict[str, str] = {}
+    env_from: tuple[str, ...] = ()
+    volumes: tuple[VolumeSpec, ...] = ()
+    databases: dict[str, str] = {}
+    workers: tuple[WorkerSpec, ...] = ()
+    cron_jobs: tuple[CronJobSpec, ...] = ()
+    release_command: str = ""
+    previews: PreviewsSpec | None = None
+
+
+class ReleaseSummary(_Fields, frozen=True):
+    """``phase`` and ``message`` are those of the operation, which is deleted after two days."""
+
+    operation: str = ""
+    version: str = ""
+    phase: str = ""
+    message: str = ""
+    started_at: dt.datetime | None = None
+
+
+class ApplicationStatus(_Fields, frozen=True):
+    """``workloads`` are written as deployment/NAME, with the main one first. ``claims`` include those of databases.
+
+    ``version`` is the commit or image that runs. ``last_backup`` is the oldest of the claims' newest backups.
+    """
+
+    observed_generation: int = 0
+    urls: tuple[str, ...] = ()
+    health: str = ""
+    message: str = ""
+    version: str = ""
+    current_release: ReleaseSummary | None = None
+    last_good_release: ReleaseSummary | None = None
+    last_backup: dt.datetime | None = None
+    workloads: tuple[str, ...] = ()
+    claims: tuple[str, ...] = ()
+    databases: tuple[str, ...] = ()
