@@ -5,8 +5,8 @@ BASELINE is the last commit that operators may upgrade from without downtime. A 
 
     git archive BASELINE orchestr8 systemd | xz -9 > tests/cluster/faults/previous.tar.xz
 
-``latest.tar.xz`` is the same for commit 175e209e, and ``961f5a10.tar.xz`` for that commit. Both run with the current
-libraries.
+``latest.tar.xz`` is the same for commit 175e209e, and the other archives are named after their commits. They run with
+the current libraries.
 """
 
 from __future__ import annotations
