@@ -6,6 +6,7 @@ would, for example, write the copy's backups to production's bucket.
 
 from __future__ import annotations
 
+import copy
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -113,6 +114,28 @@ def plan_clone(documents: Sequence[Document], options: CloneOptions) -> ClonePla
     # Limits must precede the pods whose defaults they set.
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
     return ClonePlan(objects, hosts, notes, use_copy_hosts(objects, hosts))
+
+
+def confine_released(documents: list[Document], source: str, name: str, hosts: Mapping[str, str]) -> list[Document]:
+    """Return the objects of a Compose project for its release in the copy ``name``. Raises BadRequest."""
+    objects, options = copy.deepcopy(documents), CloneOptions(source=source, copy=name)
+    for each in objects:
+        kind, own_name = each["kind"], each["metadata"]["name"]
+        try:
+            if kind in (*WORKLOAD_KINDS, "Job"):
+                _confine_workload(each, options)
+            elif kind == CLAIM:
+                set_annotation(each, backup_policy.ENABLED, "false")
+            elif kind == "Service" and "type" in each["spec"]:
+                _make_internal(each["spec"])
+            elif kind == "NetworkPolicy" and own_name in (ISOLATION_POLICY, _BUILD_POLICY):
+                raise BadRequest("it would replace the copy's own policy, so rename the service")
+            elif kind == "NetworkPolicy" and "policyTypes" in each["spec"]:
+                _keep_ingress_rules(each["spec"], options)
+        except BadRequest as error:
+            raise BadRequest(f"{kind.lower()}/{own_name} is not safe in a copy of {source}: {error.message}") from error
+    use_copy_hosts(objects, hosts)
+    return objects
 
 
 def describe_uncopied_kind(resource: str, documents: Iterable[Document], *, may_list: bool) -> str:

@@ -82,7 +82,7 @@ async def perform_clone(run: OperationRun) -> None:
         if plan.variables:
             run.print(NOTE, f"These variables get the copy's host name: {', '.join(plan.variables)}")
         await run.commit(_State(), lambda view: None)
-    await _create_namespace(session, options)
+    await _create_namespace(session, options, plan.hosts)
     await session.create(clone.isolation_policy())
     if session.parameters.preview is not None:
         await session.create(clone.build_policy(documents, run.deps.cluster_cidr))
@@ -170,7 +170,7 @@ def _own_namespace(session: CloneSession) -> Namespace | None:
     return namespace if is_recorded or is_generated_for(namespace.metadata.uid, operation.obj.metadata.uid) else None
 
 
-async def _create_namespace(session: CloneSession, options: clone.CloneOptions) -> None:
+async def _create_namespace(session: CloneSession, options: clone.CloneOptions, hosts: dict[str, str]) -> None:
     deps, parameters, operation = session.deps, session.parameters, session.run.operation
     source = session.view.get(Namespace, "", session.source)
     if not session.run.state(_State).has_data:
@@ -187,6 +187,7 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions) 
         operation=operation.name,
         created_at=namespace.metadata.creation_timestamp or to_seconds(deps.clock.now()),
         host=parameters.host,
+        hosts=hosts,
         from_backup=parameters.from_backup,
         preview=parameters.preview,
     )

@@ -35,6 +35,7 @@ class NamespaceCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     operation: str
     created_at: dt.datetime
     host: str = ""
+    hosts: dict[str, str] = {}  # by production's host name
     from_backup: bool = False
     is_complete: bool = False
     expires_at: dt.datetime | None = None
