@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8 import limits
+from orchestr8.api.application import ComposeOptions
 from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import DeployOptions
@@ -58,6 +59,7 @@ class FollowRequest(
     location: GitLocation
     release: ReleaseRequest
     build: GitBuild = GitBuild()
+    compose: ComposeOptions | None = None
     no_cache: bool = False
     previews: _Pattern | None = None
     other_previews: Annotated[tuple[_Pattern, ...], msgspec.Meta(max_length=PREVIEWS_MAX)] = ()

@@ -33,7 +33,7 @@ PORT_NAME = "main"
 VOLUME_NAME = "data"
 DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
-_HOSTS_MAX = 50
+HOSTS_MAX = 50
 STARTUP_SECONDS = 600
 _UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
@@ -164,8 +164,8 @@ def check_application(app: DeployOptions) -> None:
 def _host_checks(app: DeployOptions) -> list[tuple[str, object, str]]:
     served = (*filter(None, [app.host]), *app.other_hosts)
     hosts = (*served, *app.redirected_hosts, *app.removed_hosts)
-    if hosts[_HOSTS_MAX:]:
-        return [("host", len(hosts), f"at most {_HOSTS_MAX} host names can be changed at once")]
+    if hosts[HOSTS_MAX:]:
+        return [("host", len(hosts), f"at most {HOSTS_MAX} host names can be changed at once")]
     if host := repeated_host(served, app.redirected_hosts, app.removed_hosts):
         return [("host", host, "can be either served, redirected or removed")]
     return [("host", each, host_problem(each)) for each in hosts]

@@ -10,6 +10,7 @@ import posixpath
 from typing import Any
 
 from orchestr8.compose import values
+from orchestr8.compose.settings import SETTINGS, SETTINGS_KEY
 from orchestr8.compose.shapes import ListOf, MapOf, Required, Shape, Short, UnsupportedKey
 from orchestr8.compose.values import count, flag, number, one_of, seconds, size_bytes, text
 
@@ -292,4 +293,5 @@ FILE: Shape = {
     ),
     "configs": MapOf(Short(values.definition, _FILE_DEFINITION | {"content": text})),
     "models": _MODELS,
+    SETTINGS_KEY: SETTINGS,
 }

@@ -12,6 +12,7 @@ from typing import Any
 
 from orchestr8.applications.project_request import ProjectSettings
 from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
+from orchestr8.compose.settings import SETTINGS_KEY, read_settings
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.manifests.manifest_text import ManifestError
 
@@ -72,6 +73,7 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
         order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
         services = {name: _with_files_read(everything[name], files) for name in order}
         used: dict[str, Any] = {section: _used(section, model, services) for section in _SECTIONS}
+        used["settings"] = read_settings(model.get(SETTINGS_KEY, {}), everything, services)
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
     unset = tuple(sorted(files.unset))

@@ -72,7 +72,7 @@ class UnsupportedKey:
 
 
 def long_form(value: Any, shape: Shape, path: str = "") -> Any:
-    """Return a value in the long syntax, without ``x-`` keys. Raises KeyProblem."""
+    """Return a value in the long syntax, without the user's ``x-`` keys. Raises KeyProblem."""
     try:
         match shape:
             case UnsupportedKey():
@@ -115,7 +115,7 @@ def _fields(value: dict[str, Any], shape: dict[str, Shape], path: str) -> dict[s
     fields = {}
     for key, item in value.items():
         place = f"{path}.{key}".lstrip(".")
-        if key.startswith("x-"):
+        if key.startswith("x-") and key not in shape:
             continue
         if key not in shape:
             raise KeyProblem(place, "unknown Compose key" + _suggestion(key, shape, item, is_top=not path))

@@ -160,7 +160,7 @@ def _shapes(shape: Any, path: str) -> Iterator[tuple[str, Any]]:
         yield from _shapes(inner, f"{path}.{name}")
 
 
-OURS = dict(_shapes(keys.FILE, ""))
+OURS = dict(_shapes(shapes.without(keys.FILE, ("x-orchestr8",)), ""))
 NOT_DONE = [path for path, shape in OURS.items() if isinstance(shape, shapes.UnsupportedKey)]
 
 
