@@ -11,14 +11,16 @@ from collections.abc import Mapping
 from typing import Annotated, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from orchestr8.api.application import ApplicationSource
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import DatabaseRequest
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
-from orchestr8.applications.objects import DeployOptions, Document, set_annotation
+from orchestr8.applications.objects import DeployOptions, Document, check_application, set_annotation
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest
 from orchestr8.applications.update import (
     CLAIM,
@@ -27,6 +29,7 @@ from orchestr8.applications.update import (
     main_container,
 )
 from orchestr8.applications.variables import variable_warnings
+from orchestr8.errors import BadRequest
 
 RELEASE_COMMAND = "orchestr8.io/release-command"  # on a Deployment: the command that each release runs
 CHANGE_CAUSE_CHARS = 200
@@ -73,6 +76,23 @@ class ReleaseResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     site: Document | None = None
     is_new_site: bool = False
     added_sites: dict[str, Document] = {}
+
+
+def check_request(request: ReleaseRequest, *, is_built_later: bool = False) -> None:
+    """Raise Invalid or BadRequest. The port is not required, because the image may reveal it."""
+    app = request.application
+    if sum(map(bool, (app.image, request.project, request.database))) > 1:
+        raise BadRequest("specify only one of application.image, project and database")
+    if request.database is not None:
+        databases.check_request(request.database)
+        if request.database.name != app.name:
+            raise BadRequest("application.name: must be the name of the database")
+    has_no_image = is_built_later or request.project or request.database
+    check_application(replace(app, port=app.port or 1, image="unbuilt" if has_no_image else app.image))
+
+
+def release_target(request: ReleaseRequest) -> str:
+    return f"{'application' if request.project else 'deployment'}/{request.application.name}"
 
 
 def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts: ApplicationFacts) -> list[Document]:

@@ -38,7 +38,8 @@ from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.facts import find_image_facts, read_facts, warn_about_unapplied_values
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.pods import find_loaded_image, pods_of
-from orchestr8.master.applications.session import WRITE_ATTEMPTS, ReleaseSession
+from orchestr8.master.applications.requester import WRITE_ATTEMPTS
+from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSite, enable_ingress
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.applications.undo import describe_lost_options

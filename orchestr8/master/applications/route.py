@@ -16,8 +16,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
-from orchestr8.applications.objects import check_application
-from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.applications.release_request import ReleaseRequest, check_request, release_target
 from orchestr8.errors import BadRequest, NotFound, OlderMasters
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
@@ -47,13 +46,14 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         check_may_build(call.identity, deps.store.view(), namespace)
         return json_response(await follow_branch(deps, call, following))
     request = await _checked(deps, call, call.request.json(ReleaseRequest))
-    name, view = request.application.name, deps.store.view()
-    if request.build is not None:
+    view = deps.store.view()
+    builds = [each.pending for each in request.project.builds.values()] if request.project else [request.build]
+    for build in filter(None, builds):
         check_may_build(call.identity, view, namespace)
-        if request.build.params.secrets:
+        if build.params.secrets:
             raise BadRequest("build secrets are never stored: build the image first, and release its name")
     parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
-    return start_operation(deps, call, namespace, operation_spec(RELEASE, f"deployment/{name}", parameters))
+    return start_operation(deps, call, namespace, operation_spec(RELEASE, release_target(request), parameters))
 
 
 async def _checked(
@@ -63,8 +63,7 @@ async def _checked(
     app = replace(request.application, namespace=call.rest[0])
     if not call.may(Attributes("update", "apps", "deployments", namespace=app.namespace, name=app.name)):
         call.require(Attributes("create", "apps", "deployments", namespace=app.namespace))
-    # The image may have the port.
-    check_application(replace(app, port=app.port or 1, image="unbuilt" if is_built_later else app.image))
+    check_request(replace(request, application=app), is_built_later=is_built_later)
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
     return replace(request, application=app)

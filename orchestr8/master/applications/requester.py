@@ -1,0 +1,72 @@
+"""The API of one namespace with a user's permissions, for a release and for its preview."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.applications.objects import Document
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.store.view import View
+
+WRITE_ATTEMPTS = 10
+_API_VERSIONS = {
+    **dict.fromkeys(("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet"), "apps/v1"),
+    **dict.fromkeys(("LoadedImage", "ClusterSettings"), "orchestr8.io/v1"),
+    **dict.fromkeys(("CronJob", "Job"), "batch/v1"),
+    **dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io/v1"),
+}
+
+
+class RequesterApi:
+    """Every write is an API request, so it is authorized, admitted, charged and audited."""
+
+    def __init__(self, deps: ApiDeps, identity: Identity, namespace: str, owner_uid: str = "") -> None:
+        self.deps, self.identity, self.namespace = deps, identity, namespace
+        self.client = ObjectClient.acting_as(deps, identity, owner_uid=owner_uid)
+        self.warnings: dict[str, None] = {}
+
+    @property
+    def view(self) -> View:
+        return self.deps.store.view()
+
+    def warn(self, *warnings: str) -> None:
+        self.warnings |= dict.fromkeys(warnings)
+
+    def may(self, attributes: Attributes) -> bool:
+        return authorization.is_allowed(self.identity, attributes, self.view)
+
+    def target(self, kind: str, name: str = "") -> ResourceTarget:
+        return self.client.target(_API_VERSIONS.get(kind, "v1"), kind, self.namespace, name)
+
+    async def find(self, kind: str, name: str) -> Document | None:
+        return await self.client.find(self.target(kind, name))
+
+    async def list_objects(self, kind: str, **query: str) -> list[Document]:
+        target = self.target(kind)
+        items = (await self.client.request("GET", target, **query))["items"]
+        return [{"apiVersion": target.kind.api_version, "kind": kind, **each} for each in items]
+
+    async def write(self, document: Document, *, dry_run: bool = False) -> Document:
+        """Create the object, or replace it if it has a resourceVersion."""
+        exists, query = "resourceVersion" in document["metadata"], {"dryRun": "All" if dry_run else ""}
+        target = self.target(document["kind"], document["metadata"]["name"] if exists else "")
+        written = await self.client.request("PUT" if exists else "POST", target, document, **query)
+        if not dry_run:
+            self.warn(*self.client.warnings)
+        return written
+
+    async def change(self, kind: str, name: str, change: Callable[[Document], Document]) -> None:
+        """Change an object if it exists, and start again after a concurrent change."""
+        for remaining in reversed(range(WRITE_ATTEMPTS)):
+            try:
+                if (live := await self.find(kind, name)) is not None and (changed := change(live)) != live:
+                    await self.write(changed)
+                return
+            except RequestRejected as error:
+                if error.status != 409 or not remaining:
+                    raise
