@@ -26,6 +26,7 @@ BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollbac
 DATABASE_UPGRADE = "DatabaseUpgrade"
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
+EARLIER_DATA = "EarlierData"  # another such reason: the user must choose whether to restore deleted data
 NEEDS, STOPS, CHANGES = "needs", "stops", "changes"  # the access of a Use
 CLAIM = "PersistentVolumeClaim"
 NODE, CLUSTER = CLUSTER_KINDS = "Node", "Cluster"  # the other kinds of a Use are in the operation's namespace

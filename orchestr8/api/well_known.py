@@ -82,6 +82,9 @@ ISOLATE_FROM_NODE = "orchestr8.io/isolate-from-node"
 ISOLATION_FEATURE = "NodeIsolation"  # declared by a node that implements it
 ISOLATION_POLICY = "clone-isolation"  # the name of such a policy in the copy of a namespace
 
+COPY_STATE = "compose.orchestr8.io/docker-copy"  # on a claim, for as long as Docker's volume has the current data
+COPYING, USED = "copying", "used"  # USED: services have run on it, so it may have changes that Docker lacks
+
 SOURCE_MARK = "orchestr8.io/source"  # annotation: the git source that manages an object
 
 # Secret types

@@ -62,6 +62,14 @@ _EXIT_CODES_AND_HINTS: dict[str, tuple[int, str]] = {
     errors.StorageFull.code: (FAILED, ""),
     errors.ConfigError.code: (2, ""),
 }
+# By the reasons in api/operation.py. Any other reason is a conflict.
+_OPERATION_EXIT_CODES = {
+    "WorkFailed": FAILED,
+    "TimedOut": TIMED_OUT,
+    "BadOption": 2,
+    "EarlierData": 2,
+    "NotFound": NOT_FOUND,
+}
 
 
 class Failure(click.ClickException):
@@ -76,6 +84,14 @@ class Failure(click.ClickException):
         echo(self.message, err=True, label=styled("error: ", "red", "bold"))
         if self.hint:
             echo(self.hint, err=True, label=styled("next:  ", "cyan"))
+
+
+class OperationError(Failure):
+    """The failure of an operation or of its preview, with the ``reason`` that the leader gave."""
+
+    def __init__(self, message: str, hint: str, reason: str) -> None:
+        super().__init__(message, hint, _OPERATION_EXIT_CODES.get(reason, 4))
+        self.reason = reason
 
 
 def show_error(error: click.ClickException) -> None:
@@ -93,6 +109,8 @@ def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -
     The default hints are meant for API errors. Commands that work on the local host pass ``api_hints=False``, because
     their messages include the fix.
     """
+    if isinstance(error, errors.Conflict) and [each.field for each in error.causes] == ["hint"]:
+        return OperationError(error.message, error.causes[0].message, error.causes[0].reason)
     codes = [each.code for each in type(error).__mro__ if issubclass(each, Orchestr8Error)]
     exit_code, hint = next(
         (_EXIT_CODES_AND_HINTS[code] for code in (error.code, *codes) if code in _EXIT_CODES_AND_HINTS), (FAILED, "")

@@ -136,13 +136,20 @@ def database_objects(request: DatabaseRequest, live: Mapping[str, Document], pas
     return [kept.get(each["kind"], each) for each in objects]
 
 
-def check_no_claim(request: DatabaseRequest, claims: Iterable[Document]) -> None:
+def check_no_claim(name: str, claims: Iterable[Document]) -> None:
     """Raise Conflict if the name has a claim, because an empty database must not take the place of its data."""
-    for each in claims:
+    for each in (claim["metadata"] for claim in claims):
         raise Conflict(
-            f"the claim {each['metadata']['name']} has the data of an earlier database {request.name}: choose that "
-            f"database's engine and version, or run `orchestr8 database delete {request.name} -n {request.namespace}`"
+            f"the claim {each['name']} has the data of an earlier database {name}: choose that "
+            f"database's engine and version, or run `orchestr8 database delete {name} -n {each['namespace']}`"
         )
+
+
+def older_postgres_claims(name: str, claim: str) -> dict[int, str]:
+    """Return the claim's name in each older version, newest first, if it is that of the default PostgreSQL."""
+    default = ENGINES[POSTGRES].version
+    versions = range(int(default) - 1, OLDEST_POSTGRES - 1, -1) if claim == claim_name(name, POSTGRES, default) else ()
+    return {each: claim_name(name, POSTGRES, str(each)) for each in versions}
 
 
 def restricted_pod_spec() -> Document:

@@ -44,7 +44,7 @@ def create_database(
         warn_if_not_restored(cluster, claim, deleted_data)
     else:
         resource, selector = cluster.find("persistentvolumeclaims"), f"{DATABASE_LABEL}={name}"
-        check_no_claim(request, cluster.list(resource, cluster.namespace, labelSelector=selector))
+        check_no_claim(request.name, cluster.list(resource, cluster.namespace, labelSelector=selector))
         earlier = choose_data(cluster, claim, deleted_data, dry_run=sender.is_dry)
         if earlier is None and deleted_data != IGNORE and request.engine == POSTGRES:
             _check_no_other_version(cluster, request, claim)

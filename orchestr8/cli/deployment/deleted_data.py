@@ -6,13 +6,17 @@ import sys
 from collections.abc import Callable
 
 import click
+from msgspec.structs import replace
 
+from orchestr8.api.operation import EARLIER_DATA
+from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import CLAIM
+from orchestr8.cli.app_releases import run_release
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import reference
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.failures import TIMED_OUT, Failure, OperationError
 from orchestr8.cli.objects.earlier_data import Place, find_earlier_data
 from orchestr8.cli.objects.history import request_history
 from orchestr8.cli.transport.http import MERGE
@@ -23,6 +27,24 @@ from orchestr8.util.terminal_text import sanitized
 
 RESTORE, IGNORE = "restore", "ignore"
 _STOP_SECONDS, _POLL_SECONDS = 60.0, 0.1
+
+
+def release_asking_about_data(
+    cluster: Cluster,
+    request: ReleaseRequest,
+    choice: str | None,
+    release: Callable[[Cluster, ReleaseRequest], None] = run_release,
+) -> None:
+    """Run the release with the value of --deleted-data. A second request reuses the upload and the built image."""
+    try:
+        release(cluster, replace(request, deleted_data=choice or "refuse"))
+    except OperationError as error:
+        if error.reason != EARLIER_DATA or not _has_terminal():
+            raise
+        echo(sanitized(error.message), err=True)
+        question = "Restore the data listed first, or ignore it and start empty?"
+        answer = click.prompt(question, type=click.Choice((RESTORE, IGNORE)), err=True)
+        release(cluster, replace(request, deleted_data=answer))
 
 
 def choose_data(cluster: Cluster, claim: str, choice: str | None, *, dry_run: bool) -> Place | None:

@@ -9,13 +9,12 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.api.operation import BAD_OPTION, BUILD_LOG, TIMED_OUT, WORK_FAILED, operation_command
-from orchestr8.cli import failures
+from orchestr8.api.operation import BUILD_LOG, operation_command
 from orchestr8.cli.cluster import Cluster, split_lines
 from orchestr8.cli.display import output
 from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, OperationError
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, OutcomeUnknown, TooManyRequests, Unavailable
@@ -30,7 +29,6 @@ CLAIM_ARGUMENT = click.argument("claim", metavar="CLAIM", shell_complete=complet
 _SILENT_SECONDS = 30.0  # the master sends a line every second
 _RECONNECT_SECONDS = 2.0
 _OUTCOME_UNKNOWN = 8
-_EXIT_CODES = {WORK_FAILED: failures.FAILED, TIMED_OUT: failures.TIMED_OUT, BAD_OPTION: 2}
 
 
 def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
@@ -68,8 +66,9 @@ def run_with_progress(
             click.echo(f"To cancel it: {follower.command('cancel')}", err=True)
         raise
     if error := last.get("error"):
-        if error.get("reason") in _EXIT_CODES:
-            raise Failure(error["message"], last.get("hint", ""), _EXIT_CODES[error["reason"]])
+        reason = error.get("reason") or "Conflict"
+        if "hint" in last or (error.get("code") == 409 and reason not in ("Conflict", "AlreadyExists")):
+            raise OperationError(error["message"], last.get("hint", ""), reason)
         raise from_status(error)
     return last["result"]
 

@@ -61,7 +61,9 @@ async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -
     planned = objects.database_objects(request, live, deps.names.random_bytes(24).hex())
     if CLAIM not in live:
         selector = f"{objects.DATABASE_LABEL}={request.name}"
-        objects.check_no_claim(request, (await client.request("GET", target(CLAIM), labelSelector=selector))["items"])
+        objects.check_no_claim(
+            request.name, (await client.request("GET", target(CLAIM), labelSelector=selector))["items"]
+        )
     missing: list[Document] = [each for each in planned if each["kind"] not in live]
     for dry_run in ("All",) if call.request.query.text("dryRun") else ("All", ""):
         for each in missing:

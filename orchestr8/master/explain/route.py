@@ -86,7 +86,7 @@ async def _deleted_claim_problem(deps: FeatureDeps, call: Call, pod: Pod) -> Pro
     permissions = Attributes("get", path=call.request.path), Attributes("get", "", _CLAIMS, namespace=namespace)
     if name is None or not any(map(call.may, permissions)):
         return None
-    search = await find_earlier_data(deps, call, (namespace, name), with_backups=False)
+    search = await find_earlier_data(deps, call.may, (namespace, name), with_backups=False)
     if (problem := deletion_problem(namespace, name, search.found)) is None:
         return None
     hurts = f"pod {namespace}/{pod.metadata.name}"
@@ -103,7 +103,7 @@ async def _why_claim(deps: FeatureDeps, call: Call) -> Response:
     if syntax.label(namespace) or syntax.subdomain(name):  # both become part of a path in the target
         raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
     has_backup = claimed is not None and backup_health(deps.store.view(), claimed.volume, deps.clock.now()).last
-    search = await find_earlier_data(deps, call, (namespace, name), with_backups=not has_backup)
+    search = await find_earlier_data(deps, call.may, (namespace, name), with_backups=not has_backup)
     warnings = [*warnings, *(superseded_problems(claimed, search.trash) if claimed is not None else ())]
     response = explain_claim(deps.store.view(), namespace, name, deps.clock.now(), warnings, search.found)
     if search.unread and not has_backup:

@@ -18,7 +18,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.volume import AWAITS_RESTORE, PersistentVolume
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
@@ -302,7 +302,7 @@ def _add_creation(
 
 def _with_own_undelete_marks(claim: Document, live: Document) -> Document:
     """Keep the live claim's marks, because a change to them would look like a revert of its data."""
-    marks, metadata = (UNDELETE, UNDELETE_APPROVAL), dict(claim["metadata"])
+    marks, metadata = (UNDELETE, UNDELETE_APPROVAL, AWAITS_RESTORE), dict(claim["metadata"])
     annotations = {key: value for key, value in metadata.pop("annotations", {}).items() if key not in marks}
     annotations |= {key: value for key, value in live["metadata"].get("annotations", {}).items() if key in marks}
     return {**claim, "metadata": metadata | ({"annotations": annotations} if annotations else {})}

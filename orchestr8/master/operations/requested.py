@@ -41,6 +41,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.error_boundary import raising
 from orchestr8.errors import (
+    Cause,
     Conflict,
     Forbidden,
     OlderWorker,
@@ -80,6 +81,7 @@ from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import is_generated_for
 
 T = TypeVar("T")
 Step = Callable[[View], TransactionStep | None]
@@ -100,6 +102,7 @@ class OperationFailed(HttpError):
     def __init__(self, message: str, hint: str = "", reason: str = WORK_FAILED) -> None:
         super().__init__(409, reason, message)
         self.hint = hint
+        self.causes = (Cause("hint", hint, reason),)  # for a preview, whose response is a plain Status
 
 
 class OperationType(NamedTuple):
@@ -343,7 +346,7 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
     await run.write(phase=RUNNING, started_at=started_at, message="")
     try:
         # The pods of a committed operation are waiting for it.
-        takes_turn = not run.is_committed and not kind.is_cluster_wide
+        takes_turn = not run.is_committed and not kind.is_cluster_wide and not _is_child(run)
         if not run.is_committed:
             run.check_cancelled()
         if takes_turn:
@@ -367,6 +370,11 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
             raise
         # This write fails on a deposed leader, which must not undo what its successor is finishing.
         await run.write(phase=UNDOING, error=_failure(error), message=error.message)
+
+
+def _is_child(run: OperationRun) -> bool:
+    others = unfinished_requests(run.deps.store.view(), run.operation.namespace)
+    return any(is_generated_for(run.operation.obj.metadata.uid, each.obj.metadata.uid) for each in others)
 
 
 def is_transient(error: Orchestr8Error) -> bool:

@@ -10,6 +10,7 @@ may follow and cancel their own operations without further rights.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -33,19 +34,25 @@ from orchestr8.errors import (
 )
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import describe_lost_access
-from orchestr8.master.access.operation_requests import operation_permission, requested_by, unfinished_requests
+from orchestr8.master.access.operation_requests import (
+    operation_permission,
+    operations_in,
+    requested_by,
+    unfinished_requests,
+)
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Send, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.objects import find_operation
-from orchestr8.master.operations.requested import HEARTBEAT_SECONDS
+from orchestr8.master.operations.requested import HEARTBEAT_SECONDS, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import is_generated_for
 
 _LINE_SECONDS, _START_SECONDS, _STALL_SECONDS = 1.0, 20.0, 4 * HEARTBEAT_SECONDS
 _TARGET_CHARS = 40
@@ -122,6 +129,22 @@ async def _create(deps: FeatureDeps, identity: Identity, namespace: str, spec: O
     step = TransactionStep((unchanged(operation.obj),), (put(operation.obj),))
     await deps.store.propose(transaction(deps.names.uid(), [step]))
     return operation
+
+
+async def start_child(run: OperationRun, spec: OperationSpec) -> str:
+    """Start an operation as a part of another, unless an earlier attempt has started it, and return its name.
+
+    The child begins at once, because it would otherwise wait for the resources and the turn that its parent holds.
+    """
+    deps, parent = run.deps, run.operation.obj.metadata
+    for each in operations_in(deps.store.view(), parent.namespace):
+        if each.spec.target == spec.target and is_generated_for(each.obj.metadata.uid, parent.uid):
+            return each.name
+    owned = dataclasses.replace(deps, names=deps.names.for_owner(parent.uid))
+    child = new_operation(owned, deps.store.view(), run.requester, parent.namespace, spec).with_status(uses=())
+    await run.write(lambda _: TransactionStep((unchanged(child.obj),), (put(child.obj),)))
+    await deps.store.read_barrier()
+    return child.name
 
 
 def new_operation(deps: FeatureDeps, view: View, identity: Identity, namespace: str, spec: OperationSpec) -> Operation:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Pod
-from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for
+from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, is_mount_pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.replication import REPLICATION
@@ -125,6 +125,8 @@ class VolumeIndex:
             return f'persistentvolumeclaim "{use.claim}" was not created for the pod'
         if claim.metadata.deletion_timestamp is not None:
             return f'persistentvolumeclaim "{use.claim}" is being deleted'
+        if storage.AWAITS_RESTORE in claim.metadata.annotations and not is_mount_pod(pod):
+            return f'persistentvolumeclaim "{use.claim}" is waiting for `orchestr8 volume restore`'
         if "ReadWriteOncePod" in claim.spec.access_modes and self._is_taken(name, pod):
             return f'ReadWriteOncePod persistentvolumeclaim "{use.claim}" is in use by another pod'
         if claim.spec.volume_name:

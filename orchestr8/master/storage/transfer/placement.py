@@ -211,7 +211,7 @@ def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination
     """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
     unlocked, node = lock_steps.unlocked_volume(view, volume, mark), to.node.metadata.name
     if to.layout.export is not None:
-        return lock_steps.put_step([unlocked])
+        return lock_steps.put_step([unlocked, *restored_claims(view, unlocked)])
     changed = placed(view, with_outdated_layout_nodes(unlocked, frozenset()), to)
     if will_be_replicated(unlocked, to.storage_class):
         changed = with_new_replication(changed, node, view.revision)
@@ -221,7 +221,19 @@ def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination
     objects = with_its_claim(view, changed, node, class_name)
     if to.layout.fs_type and not layout_of(unlocked).fs_type:
         objects = [growth.with_growth(each) if isinstance(each, PersistentVolumeClaim) else each for each in objects]
-    return lock_steps.put_step(objects)
+    return lock_steps.put_step([_as_restored(each) for each in objects] if to.old_copy else objects)
+
+
+def restored_claims(view: View, volume: PersistentVolume) -> list[Object]:
+    """Return the volume's claim without the mark that keeps its pods waiting for a restore, if it has that mark."""
+    reference = volume.spec.claim_ref
+    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
+    return [_as_restored(claim)] if claim is not None and storage.AWAITS_RESTORE in claim.metadata.annotations else []
+
+
+def _as_restored(obj: Object) -> Object:
+    annotations = {key: value for key, value in obj.metadata.annotations.items() if key != storage.AWAITS_RESTORE}
+    return with_metadata(obj, annotations=annotations)
 
 
 def with_its_claim(view: View, volume: PersistentVolume, node: str, class_name: str = "") -> list[Object]:

@@ -323,7 +323,8 @@ class ClaimRestore:
                 return await locks.held((volume,), "restore", write, run.operation)
 
         run.progress.step("mounting the volume")
-        await run.succeed(await with_mount_pod(deps, claim, refill))
+        plan, filled = await with_mount_pod(deps, claim, refill), self._volume()
+        await run.succeed(plan, lambda view: lock_steps.put_step(placement.restored_claims(view, filled)))
 
     def _with_backup(self, plan: RestorePlan, backup: BackupRecord, note: str, params: RestoreParameters) -> _Source:
         view, (namespace, name) = self._deps.store.view(), self._origin(params)

@@ -8,6 +8,8 @@ users who may create claims in all namespaces, who can also revert it.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 import trio
 
@@ -47,16 +49,16 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
         raise BadRequest(f"the namespace or the name of the claim is not valid: {problem}")
     await deps.store.read_barrier()
     with_backups = call.request.query.text("backups") != "false"
-    search = await find_earlier_data(deps, call, (namespace, name), with_backups=with_backups)
+    search = await find_earlier_data(deps, call.may, (namespace, name), with_backups=with_backups)
     return json_response({"found": search.found, "unread": search.unread})
 
 
 async def find_earlier_data(
-    deps: FeatureDeps, call: Call, claim: ClaimName, *, with_backups: bool
+    deps: FeatureDeps, may: Callable[[Attributes], bool], claim: ClaimName, *, with_backups: bool
 ) -> EarlierDataSearch:
     """Return what the caller may know of. The search also has the namespace's ``trash``, which is not filtered."""
     # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
-    view, sees_all = deps.store.view(), call.may(_ANY_CLAIM)
+    view, sees_all = deps.store.view(), may(_ANY_CLAIM)
     survey = await survey_trash(view, deps.sessions, TrashListRequest(namespace=claim[0]), page_seconds=_TRASH_SECONDS)
     unread = [f"the trash of {place}" if sees_all else "a trash" for place in survey.problems]
     backups: list[BackupRecord] = []

@@ -18,7 +18,7 @@ from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import host_paths
 from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, Volume
-from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim
+from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, is_mount_pod, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi_volume import csi_source, is_read_only
@@ -273,7 +273,8 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
     reference = volume.spec.claim_ref
     if reference is None or reference.uid != claim.metadata.uid:
         raise VolumePending(f'persistentvolume "{volume.metadata.name}" is not bound to claim "{name}"')
-    if {storage.BUSY, storage.RESTORE_PENDING} & volume.metadata.annotations.keys():
+    is_empty = storage.AWAITS_RESTORE in claim.metadata.annotations and not is_mount_pod(pod)
+    if is_empty or {storage.BUSY, storage.RESTORE_PENDING} & volume.metadata.annotations.keys():
         raise VolumePending(f'the data of persistentvolumeclaim "{name}" is being moved or restored')
     if (record := read_replication(volume)) is not None and record.stage != "Active":
         status = read_status(volume)

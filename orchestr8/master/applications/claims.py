@@ -1,0 +1,225 @@
+"""Keep a release from starting pods on the wrong data, and give a new claim the data of a deleted one."""
+
+from __future__ import annotations
+
+import dataclasses
+import shlex
+from collections.abc import Collection, Sequence
+from urllib.parse import urlencode
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.operation import BAD_OPTION, EARLIER_DATA, NOTE, RESTORE, TIMED_OUT, WORK_FAILED, RestoreParameters
+from orchestr8.api.storage.trash_messages import UNDELETE_ENTRY
+from orchestr8.api.storage.volume import AWAITS_RESTORE
+from orchestr8.api.validation import syntax
+from orchestr8.api.well_known import COPY_STATE, USED
+from orchestr8.applications.databases.objects import DATABASE_LABEL, check_no_claim, older_postgres_claims
+from orchestr8.applications.objects import Document
+from orchestr8.applications.update import CLAIM, check_not_deleted
+from orchestr8.errors import Conflict, Forbidden
+from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import Query, Request, Response
+from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.operations.route import operation_spec, start_child
+from orchestr8.master.storage.health.deleted_claims import EarlierData
+from orchestr8.master.storage.transfer.sources import present_volume
+from orchestr8.master.storage.trash.earlier_data import find_earlier_data
+from orchestr8.util.names import is_generated_for
+
+_START_EMPTY = "`--deleted-data ignore` to start empty"
+_UNDELETE_SECONDS = 60.0
+
+
+async def check_claims(
+    api: RequesterApi, new: Sequence[Document], used: Collection[str], choice: str, versioned: Collection[str] = ()
+) -> dict[str, EarlierData]:
+    """Refuse a plan that endangers data, and return the data that each of its ``new`` claims is to get.
+
+    ``used`` names the claims that the plan mounts, and ``versioned`` the databases whose version the user has chosen.
+    """
+    existing = {name: claim for name in sorted(used) if (claim := await api.find(CLAIM, name))}
+    _check_copied(api.namespace, {name: _annotation(claim, COPY_STATE) for name, claim in existing.items()})
+    for name, claim in existing.items():
+        check_not_deleted(claim)
+        _check_restored(claim, "its restore has not finished", Conflict.code)
+        if choice == "restore":
+            await _warn_not_restored(api, name)
+    found: dict[str, list[EarlierData]] = {}
+    for claim in new:
+        name, database = claim["metadata"]["name"], claim["metadata"].get("labels", {}).get(DATABASE_LABEL)
+        if database:
+            check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
+        if choice == "ignore":
+            continue
+        if places := await _search(api, name):
+            found[name] = places
+        elif database and database not in versioned:
+            await _check_no_other_version(api, database, name)
+    return _choose(api, found, choice)
+
+
+def _choose(api: RequesterApi, found: dict[str, list[EarlierData]], choice: str) -> dict[str, EarlierData]:
+    if found and choice == "refuse":
+        subject = f"claim{'s' * (len(found) > 1)} {', '.join(found)}"
+        lines = [f"nothing was deployed, because the {subject} would start empty."]
+        for name, places in found.items():
+            lines += [f"The data of a deleted claim {name} is in:", *(f"  {each.description}" for each in places)]
+        hint = f"add `--deleted-data restore` to use the data listed first, or {_START_EMPTY}"
+        raise OperationFailed("\n".join(lines), hint, EARLIER_DATA)
+    for name, (best, *_) in found.items():
+        if choice == "warn":
+            advice = f". To restore it: {_restore_command(api.namespace, name, best.source)}" if best.source else ""
+            api.warn(f"claim {name} starts empty, but the data of an earlier claim is in {best.description}{advice}")
+        elif not best.volume:
+            _check_may_restore(api, name)
+    return {name: places[0] for name, places in found.items() if choice == "restore"}
+
+
+async def _search(api: RequesterApi, name: str, *, with_backups: bool = True) -> list[EarlierData]:
+    """Return nothing for a claim that the API will reject. Its name would become a path in the backup target."""
+    if syntax.subdomain(name) or not api.may(
+        Attributes("create", "", "persistentvolumeclaims", namespace=api.namespace)
+    ):
+        return []
+    search = await find_earlier_data(api.deps, api.may, (api.namespace, name), with_backups=with_backups)
+    if search.unread and with_backups:
+        api.warn(f"cannot read {' or '.join(search.unread)}, which may have the data of an earlier claim {name}")
+    return search.found
+
+
+def _check_copied(namespace: str, states: dict[str, str]) -> None:
+    """Refuse partial or outdated copies of Docker volumes."""
+    if names := [name for name, state in states.items() if state]:
+        hint = "run `orchestr8 compose up --from-docker` again, or discard the copy: "
+        hint += f"orchestr8 delete pvc {' '.join(names)} -n {namespace}"
+        if used := [name for name in names if states[name] == USED]:
+            save = f"orchestr8 volume backup {used[0]} -n {namespace} -o {used[0]}.tar"
+            hint = f"{', '.join(used)} may have writes that Docker lacks, so first save each with `{save}`. Then {hint}"
+        message = f"the move from Docker is not finished, so the data in {', '.join(names)} is incomplete or outdated"
+        raise OperationFailed(message, hint, Conflict.code)
+
+
+def _check_restored(claim: Document, cause: str, reason: str) -> None:
+    if source := _annotation(claim, AWAITS_RESTORE):
+        name, namespace = claim["metadata"]["name"], claim["metadata"]["namespace"]
+        restore, delete = _restore_command(namespace, name, source), f"orchestr8 delete pvc {name} -n {namespace}"
+        hint = f"run `{restore}`, or discard the empty claim with `{delete}`. Then deploy again"
+        raise OperationFailed(f"the claim {name} has no data, because {cause}", hint, reason)
+
+
+async def _warn_not_restored(api: RequesterApi, name: str) -> None:
+    if place := next((each for each in await _search(api, name) if each.source), None):
+        api.warn(
+            f"nothing was restored, because the claim {name} exists and keeps its data. To replace it with the data "
+            f"in {place.description}, run: {_restore_command(api.namespace, name, place.source)}"
+        )
+
+
+async def _check_no_other_version(api: RequesterApi, database: str, claim: str) -> None:
+    for version, other in older_postgres_claims(database, claim).items():
+        for place in await _search(api, other, with_backups=False):
+            raise OperationFailed(
+                f"nothing was created, because {claim} would start empty, and the data of an earlier database "
+                f"{database} with PostgreSQL {version} is in {place.description}",
+                f"add `--version {version} --deleted-data restore` to use it, or {_START_EMPTY}",
+                BAD_OPTION,
+            )
+
+
+def _check_may_restore(api: RequesterApi, name: str) -> None:
+    if not api.may(operation_permission("create", api.namespace)):
+        raise Forbidden(
+            f"restoring the claim {name} needs the role admin in namespace {api.namespace}, or `create` on operations"
+        )
+
+
+async def create_with_data(session: ReleaseSession, claim: Document, data: EarlierData) -> None:
+    """Create the claim with its earlier data, or resume that. It admits no pod until it has the data."""
+    name = claim["metadata"]["name"]
+    if await session.find(CLAIM, name) is None and not (data.volume and await _revert(session, name, data.volume)):
+        if not data.source:
+            hint = f"see `orchestr8 volume list`, or add {_START_EMPTY}"
+            raise OperationFailed(f"cannot revert the claim {name}, whose data is still in {data.description}", hint)
+        _check_may_restore(session, name)
+        annotations = {**claim["metadata"].get("annotations", {}), AWAITS_RESTORE: data.source}
+        await session.write(claim | {"metadata": claim["metadata"] | {"annotations": annotations}})
+    live = await session.client.request("GET", session.target(CLAIM, name))
+    if data.volume and live["spec"].get("volumeName") == data.volume:
+        await _wait_until_undeleted(session, name)
+    elif is_generated_for(live["metadata"]["uid"], session.run.operation.obj.metadata.uid):
+        if _annotation(live, AWAITS_RESTORE):
+            await _restore(session, name, data.source)
+    else:
+        raise Conflict(
+            f"another client has created the claim {name}, so the data in {data.description} was not restored"
+        )
+    session.run.print(NOTE, f"persistentvolumeclaim/{name} restored from {data.description}")
+
+
+async def _revert(session: ReleaseSession, name: str, volume: str) -> bool:
+    """Revert the claim if the history has it with this volume. Unlike a restore, that keeps its class and size."""
+    handler = ApiHandler(dataclasses.replace(session.deps, verifier=lambda *_: session.identity))
+
+    async def request(method: str, **query: str) -> Document:
+        query |= {"resource": "persistentvolumeclaims", "namespace": session.namespace, "name": name}
+        path, headers = "/orchestr8/v1/history/revert", {"authorization": "Bearer known"}
+        response = await handler.handle(Request(method, path, Query.parse(urlencode(query)), headers, b""), inner=True)
+        assert isinstance(response, Response)
+        if response.status >= 400:
+            raise RequestRejected(response)
+        return dict(msgspec.json.decode(response.body))
+
+    try:
+        plan = await request("GET")
+    except RequestRejected as error:
+        if error.status not in (404, 409):
+            raise
+        return False
+    reverted = "".join(step["after"] for step in plan["steps"])
+    if f"volumeName: {volume}\n" not in reverted or any(step["problem"] for step in plan["steps"]):
+        return False
+    if f"{COPY_STATE}:" in reverted:
+        hint = f"run `orchestr8 compose up --from-docker` again, or add {_START_EMPTY}"
+        raise OperationFailed(f"the deleted claim {name} is an unfinished copy of a Docker volume", hint, Conflict.code)
+    for step in (await request("POST", plan=plan["plan"]))["steps"]:
+        if step["problem"]:
+            raise OperationFailed(
+                f"cannot revert the claim {name}: {step['problem']}", "fix the cause and deploy again"
+            )
+    return True
+
+
+async def _wait_until_undeleted(session: ReleaseSession, name: str) -> None:
+    session.start_timeout(_UNDELETE_SECONDS)
+    while not (volume := present_volume(session.view, session.namespace, name)) or (
+        UNDELETE_ENTRY in volume.metadata.annotations
+    ):
+        if session.is_overdue:
+            hint = f"orchestr8 why pvc/{name} -n {session.namespace}"
+            raise OperationFailed(f"the claim {name} is still waiting for its deleted data", hint, TIMED_OUT)
+        await session.pause(f"restoring claim {name}")
+
+
+async def _restore(session: ReleaseSession, name: str, source: str) -> None:
+    """Run an ordinary Restore, which checks the requester's access to the data and has its own retries and undo."""
+    child = await start_child(session.run, operation_spec(RESTORE, name, RestoreParameters(source)))
+    session.run.print(NOTE, f"Operation {child} restores claim {name}. It continues if this release is cancelled.")
+    while (operation := find_operation(session.view, session.namespace, child)) and not operation.is_finished:
+        await session.pause(f"restoring claim {name} {operation.status.progress}".rstrip())
+    cause = f"its restore failed: {operation.status.message if operation else 'the operation was deleted'}"
+    _check_restored(await session.client.request("GET", session.target(CLAIM, name)), cause, WORK_FAILED)
+
+
+def _restore_command(namespace: str, claim: str, source: str) -> str:
+    return f"orchestr8 volume restore {claim} -n {namespace} --from {shlex.quote(source)}"
+
+
+def _annotation(claim: Document, key: str) -> str:
+    return str(claim["metadata"].get("annotations", {}).get(key, ""))
