@@ -10,11 +10,19 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, NON_REVISION_ANNOTATIONS, POD_TEMPLATE_HASH
+from orchestr8.api.well_known import (
+    CHANGE_CAUSE,
+    DEPLOYMENT_REVISION,
+    HAS_SERVED,
+    NON_REVISION_ANNOTATIONS,
+    POD_TEMPLATE_HASH,
+)
 from orchestr8.errors import Conflict, NotFound
 
 Document = dict[str, Any]
 RELEASE_OUTCOME = "orchestr8.io/release-outcome"  # on a ReplicaSet whose release was undone: REVISION:OUTCOME
+# On a workload of a Compose project: the last release that changed its pod template, and that release's time in UTC.
+RELEASED_BY, RELEASED_AT = "orchestr8.io/release", "orchestr8.io/released-at"
 _NUMBER_DIGITS = 19
 
 
@@ -34,6 +42,11 @@ class Revision:
     @property
     def change_cause(self) -> str | None:
         return _annotations(self.metadata).get(CHANGE_CAUSE)
+
+    @property
+    def has_served(self) -> bool:
+        """Only the revisions of applications are marked, and not by release 0.1."""
+        return HAS_SERVED in _annotations(self.metadata)
 
     @property
     def outcome(self) -> str:
