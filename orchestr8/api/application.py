@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import datetime as dt
+from typing import Literal
 
 import msgspec
 
-from orchestr8.api.operation import GROUP
+from orchestr8.api.custom.object import CustomObject, with_content
+from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.operation import GROUP, convert_or_default
 
 KIND, PLURAL = "Application", "applications"
 API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
+DEFINITION = f"{PLURAL}.{GROUP}"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
 
 
@@ -105,22 +109,27 @@ class ApplicationSpec(_Fields, frozen=True):
     cron_jobs: tuple[CronJobSpec, ...] = ()
     release_command: str = ""
     previews: PreviewsSpec | None = None
+    deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"
 
 
 class ReleaseSummary(_Fields, frozen=True):
-    """``phase`` and ``message`` are those of the operation, which is deleted after two days."""
+    """A copy of the operation, which is deleted after two days. ``generation`` is that of the edit that started it."""
 
     operation: str = ""
     version: str = ""
     phase: str = ""
     message: str = ""
     started_at: dt.datetime | None = None
+    generation: int = 0
+    arrival: int = 0
 
 
 class ApplicationStatus(_Fields, frozen=True):
     """``workloads`` are written as deployment/NAME, with the main one first. ``claims`` include those of databases.
 
     ``version`` is the commit or image that runs. ``last_backup`` is the oldest of the claims' newest backups.
+    ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
+    edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     """
 
     observed_generation: int = 0
@@ -134,3 +143,43 @@ class ApplicationStatus(_Fields, frozen=True):
     workloads: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     databases: tuple[str, ...] = ()
+    writer: str = ""
+    held_for: str = ""
+    kept_options: str = ""
+
+
+class Application(msgspec.Struct, frozen=True):
+    """A typed view of the stored object. A malformed spec or status is empty."""
+
+    obj: CustomObject
+    spec: ApplicationSpec
+    status: ApplicationStatus
+
+    @classmethod
+    def of(cls, obj: CustomObject) -> Application:
+        spec = convert_or_default(obj.spec, ApplicationSpec)
+        return cls(obj, spec, convert_or_default(obj.status, ApplicationStatus))
+
+    @classmethod
+    def new(cls, metadata: ObjectMeta) -> Application:
+        return cls.of(CustomObject(api_version=API_VERSION, kind=KIND, metadata=metadata))
+
+    @property
+    def generation(self) -> int:
+        return self.obj.metadata.generation or 0
+
+    @property
+    def has_new_spec(self) -> bool:
+        return self.generation != self.status.observed_generation
+
+    def with_status(self, status: ApplicationStatus) -> Application:
+        return Application.of(with_content(self.obj, status=msgspec.json.decode(msgspec.json.encode(status))))
+
+    def with_observed_spec(self, spec: ApplicationSpec) -> Application:
+        """Return the Application with a spec that starts no release."""
+        obj = self.obj
+        if spec != self.spec:
+            obj = with_content(obj, spec=msgspec.json.decode(msgspec.json.encode(spec)))
+            obj = with_metadata(obj, generation=self.generation + 1)
+        status = msgspec.structs.replace(self.status, observed_generation=obj.metadata.generation or 0, writer="")
+        return Application.of(obj).with_status(status)

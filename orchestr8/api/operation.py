@@ -190,7 +190,7 @@ class Operation(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, obj: CustomObject) -> Operation:
         """Return the view. A malformed spec or status, which an earlier master may have admitted, is empty."""
-        return cls(obj, _convert(obj.spec, OperationSpec), _convert(obj.status, OperationStatus))
+        return cls(obj, convert_or_default(obj.spec, OperationSpec), convert_or_default(obj.status, OperationStatus))
 
     @classmethod
     def new(cls, metadata: ObjectMeta, spec: OperationSpec) -> Operation:
@@ -224,7 +224,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def is_owned_by_operation(obj: Object) -> bool:
-    return any(each.api_version == API_VERSION for each in obj.metadata.owner_references)
+    return any((each.api_version, each.kind) == (API_VERSION, "Operation") for each in obj.metadata.owner_references)
 
 
 def operation_command(verb: str, name: str, namespace: str) -> str:
@@ -240,7 +240,7 @@ def describe_release_conflict(name: str, namespace: str, deployment: str) -> str
     )
 
 
-def _convert(value: Any, cls: type[T]) -> T:
+def convert_or_default(value: Any, cls: type[T]) -> T:
     try:
         return msgspec.convert(value, cls)
     except msgspec.ValidationError:

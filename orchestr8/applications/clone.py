@@ -65,7 +65,7 @@ _PRIVATE_VOLUMES = {
     "secret",
 }
 _CHANNEL_TYPE = "orchestr8.io/notification-channel"
-_ISSUED_MARKS = {"orchestr8.io/acme", "orchestr8.io/ingress-ca"}  # on certificates for production's host names
+ISSUED_MARKS = {"orchestr8.io/acme", "orchestr8.io/ingress-ca"}  # on certificates for production's host names
 _LABEL_CHARS, _NAMES_SHOWN = 63, 5
 
 
@@ -241,7 +241,7 @@ def _copy_of(document: Document, options: CloneOptions, hosts: Mapping[str, str]
         _keep_own_accounts(manifest, options)
     elif kind == "Secret" and manifest.get("type") == _CHANNEL_TYPE:
         raise _LeftOut("it would send the copy's alerts to production's channel")
-    elif kind == "Secret" and _ISSUED_MARKS & metadata["annotations"].keys():
+    elif kind == "Secret" and ISSUED_MARKS & metadata["annotations"].keys():
         raise _LeftOut
     return manifest
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.application import ApplicationSource
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -53,12 +54,13 @@ class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel
 class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An absolute ``directory``, and a ``repository``: a git remote with the path in it, or an image without a tag.
 
-    ``dockerfile`` is empty for the default one.
+    ``dockerfile`` is empty for the default one. ``source`` is what the Application shows.
     """
 
     directory: str = ""
     repository: str = ""
     dockerfile: str = ""
+    source: ApplicationSource | None = None
 
 
 class DeployOptions(

@@ -44,9 +44,9 @@ def _lost_options(restored: Document, before: Document) -> Iterator[str]:
             yield "--env-file"
     yield from (f"--volume {each['name']}:{each['mountPath']}" for each in lost("volumeMounts"))
     yield from (f"--port {each['containerPort']}" for each in lost("ports") if each.get("name") == PORT_NAME)
-    if (path := _health_path(old)) and path != _health_path(new):
+    if (path := health_path_of(old)) and path != health_path_of(new):
         yield f"--health-path {path}"
 
 
-def _health_path(container: Document) -> str:
+def health_path_of(container: Document) -> str:
     return str(container.get("readinessProbe", {}).get("httpGet", {}).get("path", ""))

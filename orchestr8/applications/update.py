@@ -45,7 +45,7 @@ __all__ = [
 ]
 
 CLAIM = "PersistentVolumeClaim"
-_IMAGE_PORT = "orchestr8.io/port-from-image"  # on a Deployment whose port the user did not choose
+IMAGE_PORT = "orchestr8.io/port-from-image"  # on a Deployment whose port the user did not choose
 _NO_FACTS = ApplicationFacts()
 
 
@@ -76,7 +76,7 @@ def desired_objects(
         app, image_port = replace(app, port=port), port if is_from_image else None
     objects = [_updated(app, new, live.get(new["kind"]), change) for new in application_objects(app)]
     desired = next(each for each in objects if each["kind"] == "Deployment")
-    set_annotation(desired, _IMAGE_PORT, str(image_port or ""))
+    set_annotation(desired, IMAGE_PORT, str(image_port or ""))
     origin.record_origin(desired, app.origin)
     variables.update_variables(app, desired, deployment, facts)
     if app.host:
@@ -176,7 +176,7 @@ def _choose_port(deployment: Document | None, image_ports: Sequence[int]) -> tup
     """Return the port, and whether it follows the image."""
     ports = main_container(deployment).get("ports", ()) if deployment else ()
     current = next((each["containerPort"] for each in ports if each.get("name") == PORT_NAME), None)
-    if deployment and current and deployment["metadata"].get("annotations", {}).get(_IMAGE_PORT) != str(current):
+    if deployment and current and deployment["metadata"].get("annotations", {}).get(IMAGE_PORT) != str(current):
         return current, False
     return image_ports[0] if len(image_ports) == 1 else current, True
 

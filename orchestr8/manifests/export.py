@@ -19,11 +19,13 @@ RECORD_KINDS = frozenset(
         *("CertificateSigningRequest", "ComponentStatus", "ControllerRevision", "CSINode", "CSIStorageCapacity"),
         *("Event", "IPAddress", "Lease", "LoadedImage", "Node", "Operation", "PodCertificateRequest"),
         *("ResourceSlice", "StorageVersionMigration", "VolumeAttachment"),
+        "Application",  # the leader derives it from the workloads, and a copy would start a release
     }
 )
 # Objects that every cluster creates and maintains itself, as NAMESPACE/NAME or NAME by kind.
 _SYSTEM_OBJECTS = {
     "ClusterRole": {
+        *(f"orchestr8:applications-{role}" for role in ("edit", "view")),
         *(f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")),
         *(f"orchestr8:operations-{role}" for role in ("admin", "view")),
         *(f"orchestr8:volume-snapshots-{role}" for role in ("edit", "view")),

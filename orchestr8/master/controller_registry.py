@@ -121,11 +121,13 @@ async def run_controllers(
     settings: ControllerSettings | None = None,
     admit: AdmitTransaction | None = None,
     evidence_source: HostEvidenceSource = NO_HOST_EVIDENCE,
+    *others: Controller,
 ) -> None:
-    """Run all controllers for one leadership term, until cancelled."""
+    """Run all controllers for one leadership term, until cancelled. ``others`` are those of higher layers."""
     settings = settings or ControllerSettings()
     detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
-    await run(controllers(settings, names, detector), leadership, store, clock, names, admit, settings.eviction_seconds)
+    everything = (*controllers(settings, names, detector), *others)
+    await run(everything, leadership, store, clock, names, admit, settings.eviction_seconds)
 
 
 def controllers(

@@ -73,6 +73,10 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.storage.transfer.pending_restores",
         "master.storage.trash.survey",
     ),
+    ("Application.ops.orchestr8.io",): (
+        "compose.membership",
+        "master.applications.reconcile",
+    ),
     ("Operation.ops.orchestr8.io",): (
         "api.custom.cel_rules",
         "api.operation_limits",
@@ -93,6 +97,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
 }
 # These serve requests, or background work that is not urgent.
 ON_DEMAND = (
+    "api.application_definition",
     "api.custom.rule_costs",
     "api.custom.structural",
     "api.machinery.jsonpath",

@@ -17,6 +17,7 @@ from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
+from orchestr8.master.applications.controller import APPLICATION_CONTROLLER
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.clones.jobs import CLONE_JOBS
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
@@ -108,7 +109,15 @@ def leader_tasks(
                 nursery.start_soon(prober.run)
             heartbeats = StallAwareHeartbeats(nodes.heartbeats, trio.current_time)
             await run_controllers(
-                leadership, store, context.clock, context.names, heartbeats, ranges, admission.admit_plan, hosts
+                leadership,
+                store,
+                context.clock,
+                context.names,
+                heartbeats,
+                ranges,
+                admission.admit_plan,
+                hosts,
+                APPLICATION_CONTROLLER,
             )
 
     return lead

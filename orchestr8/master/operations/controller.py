@@ -1,4 +1,4 @@
-"""Install the definition of Operation and its roles, and delete finished operations. Pure."""
+"""Install the definitions of Operation and Application and their roles, and delete finished operations. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api import application
 from orchestr8.api.access.rbac import ClusterRole
+from orchestr8.api.application_definition import application_definition
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.meta import annotation_number
 from orchestr8.api.operation import GROUP, PARAMETERS, PLURAL, STORED_KIND, Operation
@@ -23,12 +25,14 @@ from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = ("CustomResourceDefinition", "ClusterRole", STORED_KIND)
 KEPT_FOR, KEPT_MAX = dt.timedelta(days=2), 50  # the number applies to the requests of one namespace
-_VERSION = 1  # raise this after a change to the definition
+_VERSION = 1  # raise this after a change to a definition
 _DEFINITION = Key("CustomResourceDefinition", "", f"{PLURAL}.{GROUP}")
 # A restore discards a claim's present data, so editors need a separate grant.
 _ROLES = (
     aggregated_role(PLURAL, "view", GROUP, (PLURAL,), READ),
     aggregated_role(PLURAL, "admin", GROUP, (PLURAL,), WRITE),
+    aggregated_role(application.PLURAL, "view", GROUP, (application.PLURAL,), READ),
+    aggregated_role(application.PLURAL, "edit", GROUP, (application.PLURAL,), WRITE),
 )
 
 
@@ -39,9 +43,10 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
         return Plan(wake_at=wake_at)
     writes: list[Write] = [Create(role) for role in _ROLES if view.get(ClusterRole, "", role.metadata.name) is None]
-    stored = view.get(CustomResourceDefinition, "", key.name)
-    if stored is None or (annotation_number(stored, INSTALLED) or 0) < _VERSION:
-        writes.append(definition_write(stored, _definition(), str(_VERSION)))
+    for name, define in ((key.name, _definition), (application.DEFINITION, application_definition)):
+        stored = view.get(CustomResourceDefinition, "", name)
+        if stored is None or (annotation_number(stored, INSTALLED) or 0) < _VERSION:
+            writes.append(definition_write(stored, define(), str(_VERSION)))
     return Plan(tuple(writes))
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from orchestr8.api import operation
+from orchestr8.api import application, operation
 from orchestr8.api.encoding import codec
 from orchestr8.master import first_use
 from orchestr8.master.ingress.gateway import objects as gateway_objects
@@ -81,7 +81,8 @@ def test_nothing_is_deferred_if_pip_or_dpkg_can_replace_it(
 
 def test_listed_kinds_exist() -> None:
     for kind in {kind for listed in first_use.BY_KIND for kind in listed}:
-        assert kind in {operation.STORED_KIND, *gateway_objects.KINDS} or codec.class_of(kind).__name__ == kind
+        custom = {application.STORED_KIND, operation.STORED_KIND, *gateway_objects.KINDS}
+        assert kind in custom or codec.class_of(kind).__name__ == kind
 
 
 async def test_code_loads_once_its_kind_has_an_object(autojump_clock: object, monkeypatch: pytest.MonkeyPatch) -> None:

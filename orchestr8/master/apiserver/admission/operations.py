@@ -11,9 +11,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.core.service_account import ServiceAccount
-from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.operation import (
-    API_VERSION,
     AUTOMATIC_PREFIX,
     PARAMETERS,
     REQUESTED_BY,
@@ -40,7 +38,7 @@ from orchestr8.pki.bearer_tokens import account_named
 def with_operation_requester(request: AdmissionRequest) -> Any:
     """Return the object of a create, with its requester if it is an Operation."""
     obj = request.new
-    if not isinstance(obj, CustomObject) or obj.api_version != API_VERSION:
+    if request.target.kind.name != STORED_KIND:
         return obj
     return requested_by(request.view, Operation.of(obj), request.context.identity).obj
 

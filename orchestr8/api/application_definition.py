@@ -1,0 +1,87 @@
+"""The CustomResourceDefinition of Application. Its schema derives from the types in application.py."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from msgspec import inspect
+
+from orchestr8.api.application import DEFINITION, KIND, PLURAL, ApplicationSpec, ApplicationStatus
+from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.api.operation import GROUP
+
+_DESCRIPTIONS = {
+    "spec": "What to run. An edit starts a release, and changes to the generated objects appear here.",
+    "spec.source": "One of image, git and upload.",
+    "spec.source.image": "An image, such as nginx:1.27.",
+    "spec.source.git": "A branch whose commits are built and released.",
+    "spec.source.git.secret": "The Secret with git's credentials.",
+    "spec.source.upload": "The directory that `orchestr8 deploy` has uploaded. Only that command sets it.",
+    "spec.source.build": "How to build the image.",
+    "spec.source.build.argsSecret": "A Secret whose keys are the build arguments.",
+    "spec.source.build.secrets": "Build secrets. For a branch, write id=NAME,secret=SECRET,key=KEY.",
+    "spec.source.compose": "The files and profiles of a Compose project, and the service behind its host names.",
+    "spec.hosts": "Host names to serve over HTTPS. The first is the main one.",
+    "spec.redirects": "Host names that redirect to the main one.",
+    "spec.port": "The HTTP port. A built image may declare it with EXPOSE.",
+    "spec.healthPath": "A path that responds successfully once a pod is ready.",
+    "spec.replicas": "The number of pods. The default is 1, unless an autoscaler sets it.",
+    "spec.env": "Variables. Every viewer can read them, so keep secrets in envFrom.",
+    "spec.envFrom": "Secrets whose keys become variables.",
+    "spec.volumes": "Persistent volumes. Removing one unmounts it, and keeps its claim.",
+    "spec.databases": "For each variable, the existing database whose URL it gets.",
+    "spec.workers": "Deployments that run another command with the same image and variables.",
+    "spec.cronJobs": "CronJobs with the same image and variables.",
+    "spec.releaseCommand": "A command, such as a migration, that must succeed before new pods start.",
+    "spec.previews": "Patterns for the branches that get a copy of the namespace, and the most copies to keep.",
+    "spec.deletedData": "What to do if a new volume has earlier data: refuse (the default), restore or ignore.",
+    "status": "What runs now. Only the masters write it.",
+    "status.health": "Healthy, Releasing, Degraded, Down or Stopped. The message gives the reason.",
+    "status.version": "The commit or image that runs.",
+    "status.currentRelease": "The latest release. If an edit has started it, it has that edit's generation.",
+    "status.lastGoodRelease": "The latest release that has succeeded.",
+    "status.lastBackup": "The oldest of the claims' newest backups. It is missing if a claim has no backup.",
+}
+_COLUMNS = {"URL": "urls[0]", "Version": "version", "Health": "health", "Last Backup": "lastBackup"}
+
+
+def application_definition() -> CustomResourceDefinition:
+    parts = {"spec": ApplicationSpec, "status": ApplicationStatus}
+    schema = {
+        "type": "object",
+        "description": "An Application holds everything that `orchestr8 deploy` is told.",
+        "required": ["spec"],
+        "properties": {name: _schema(name, inspect.type_info(cls)) for name, cls in parts.items()},
+    }
+    columns = [
+        *(
+            {"name": name, "type": "date" if path == "lastBackup" else "string", "jsonPath": f".status.{path}"}
+            for name, path in _COLUMNS.items()
+        ),
+        {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
+        {"name": "Message", "type": "string", "jsonPath": ".status.message", "priority": 1},
+    ]
+    version = {"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}}
+    version |= {"schema": {"openAPIV3Schema": schema}, "additionalPrinterColumns": columns}
+    names = {"kind": KIND, "plural": PLURAL, "shortNames": ["app", "apps"]}
+    spec = {"group": GROUP, "scope": "Namespaced", "names": names, "versions": [version]}
+    return msgspec.convert({"metadata": {"name": DEFINITION}, "spec": spec}, CustomResourceDefinition)
+
+
+def _schema(path: str, info: inspect.Type) -> dict[str, Any]:
+    schema: dict[str, Any]
+    match info:
+        case inspect.UnionType():
+            return _schema(path, next(each for each in info.types if not isinstance(each, inspect.NoneType)))
+        case inspect.StructType():
+            fields = {each.encode_name: _schema(f"{path}.{each.encode_name}", each.type) for each in info.fields}
+            required = [each.encode_name for each in info.fields if each.required]
+            schema = {"type": "object", "properties": fields, **({"required": required} if required else {})}
+        case inspect.VarTupleType():
+            schema = {"type": "array", "items": _schema(f"{path}[]", info.item_type)}
+        case inspect.DictType():
+            schema = {"type": "object", "additionalProperties": {"type": "string"}}
+        case _:
+            schema = {"type": {inspect.IntType: "integer", inspect.BoolType: "boolean"}.get(type(info), "string")}
+    return schema | ({"description": _DESCRIPTIONS[path]} if path in _DESCRIPTIONS else {})

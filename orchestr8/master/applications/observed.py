@@ -1,0 +1,225 @@
+"""What the stored objects, the git source and the operations say about one application. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from collections.abc import Iterator
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from orchestr8.api.application import (
+    DEGRADED,
+    DOWN,
+    HEALTHY,
+    RELEASING,
+    STOPPED,
+    Application,
+    ApplicationSpec,
+    ApplicationStatus,
+    ReleaseSummary,
+)
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.meta import Object
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.network.service import Service
+from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, SUCCEEDED, Operation
+from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.git_release import FollowRequest
+from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
+from orchestr8.applications.objects import main_container
+from orchestr8.applications.origin import recorded_origin
+from orchestr8.applications.spec import container_spec, deployed_source, with_branch
+from orchestr8.compose.objects import object_name
+from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.operations.concealment import reveal
+from orchestr8.master.policy.host_names.records import read_records
+from orchestr8.master.sources import record
+from orchestr8.master.sources.release_history import with_outcomes
+from orchestr8.master.state.application_members import ApplicationMembers, Workload
+from orchestr8.master.state.cluster_settings import cluster_settings
+
+
+class ObservedApplication(ApplicationMembers):
+    @cached_property
+    def source(self) -> record.Source | None:
+        source = record.read(self.view, record.key_of(self.namespace, self.name))
+        return with_outcomes(self.view, source) if source and source.application else None
+
+    @cached_property
+    def branch(self) -> FollowRequest | None:
+        followed = self.source.application if self.source else None
+        return reveal(self.view, followed.options, FollowRequest) if followed else None
+
+    @property
+    def awaits_commit(self) -> bool:
+        """Return whether no release with the branch's latest options has ended yet."""
+        if self.source is None or (followed := self.source.application) is None or not followed.has_new_options:
+            return False
+        ended = (each for each in followed.releases[:1] if each.phase in FINAL_PHASES)
+        return all(each.generation < followed.options_generation for each in ended)
+
+    @cached_property
+    def releases(self) -> list[Operation]:
+        wanted = {(RELEASE, f"{kind}/{self.name}") for kind in ("deployment", "application")}
+        found = (each for each in self._operations if (each.spec.type, each.spec.target) in wanted)
+        return sorted(found, key=lambda each: each.status.arrival)
+
+    @property
+    def unfinished(self) -> list[Operation]:
+        return [each for each in self.releases if not each.is_finished]
+
+    @cached_property
+    def image(self) -> str:
+        return str(main_container(codec.to_builtins(self.workloads[0]))["image"]) if self.workloads else ""
+
+    @cached_property
+    def spec(self) -> ApplicationSpec:
+        spec, site = ApplicationSpec(), object_name(self.name, "ingress") if self.project else self.name
+        workloads = [codec.to_builtins(each) for each in self.workloads]
+        if self.deployment is not None:
+            claims, followers = ([*map(codec.to_builtins, each)] for each in (self.claims, self.followers))
+            spec = container_spec(workloads[0], claims, followers, [each.metadata.name for each in self.databases])
+            scaled = {e.spec.scale_target_ref.name for e in self.view.list(HorizontalPodAutoscaler, self.namespace)}
+            workers = tuple(replace(each, replicas=None) if each.name in scaled else each for each in spec.workers)
+            spec = replace(spec, replicas=None if self.name in scaled else spec.replicas, workers=workers)
+        elif self.project:
+            service = self.view.get(Service, self.namespace, site)
+            port = service.spec.ports[0].target_port if service and service.spec.ports else None
+            command = self.branch.release.release_command if self.branch else ""
+            spec = ApplicationSpec(port=port if isinstance(port, int) else None, release_command=command or "")
+        if workloads:
+            origin = next(filter(None, map(recorded_origin, workloads)), None)
+            spec = replace(spec, source=deployed_source(origin, self.image, self.project))
+        for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
+            spec = replace(spec, hosts=_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress))))
+        return with_branch(spec, self.branch) if self.branch else spec
+
+    def status(self, app: Application) -> ApplicationStatus:
+        status = self._with_releases(app)
+        health, message = self._health(status)
+        return replace(
+            status,
+            urls=tuple(dict.fromkeys(self._urls())),
+            health=health,
+            message=message,
+            version=status.version if self.unfinished or not self.workloads else self._version(),
+            last_backup=self._last_backup(),
+            workloads=tuple(map(_title, (*self.workloads, *self.followers))),
+            claims=tuple(each.metadata.name for each in self.claims),
+            databases=tuple(each.metadata.name for each in self.databases),
+        )
+
+    @cached_property
+    def _operations(self) -> list[Operation]:
+        return operations_in(self.view, self.namespace)
+
+    def _version(self) -> str:
+        return _version(self.workloads[0].metadata.annotations.get(CHANGE_CAUSE, ""), self.image)
+
+    def _with_releases(self, app: Application) -> ApplicationStatus:
+        current, good = app.status.current_release, app.status.last_good_release
+        for each in self.releases:
+            status, created = each.status, app.obj.metadata.creation_timestamp
+            if each.is_finished and status.updated_at and created and status.updated_at < created:
+                continue  # it belongs to an earlier application with this name, or adoption has recorded it
+            image = (status.result if isinstance(status.result, dict) else each.spec.parameters).get("image", "")
+            summary = ReleaseSummary(
+                operation=each.name,
+                version=_version(status.change_cause, str(image)),
+                phase=status.phase,
+                message=status.message if each.is_finished else "",
+                started_at=each.obj.metadata.creation_timestamp,
+                arrival=status.arrival,
+            )
+            if status.phase == SUCCEEDED and (good is None or good.arrival <= status.arrival):
+                good = summary
+            if current is None or current.arrival <= status.arrival:
+                is_awaited = current and not current.operation and current.phase != FAILED
+                is_same = is_awaited or (current and current.operation == each.name)
+                current = replace(summary, generation=current.generation if current and is_same else 0)
+        if current and current.phase not in FINAL_PHASES and not self.unfinished:
+            if not self.awaits_commit:
+                current = replace(current, phase=CANCELLED, message="its operation or git source was deleted")
+            elif self.source and self.source.status.error:
+                current = replace(current, phase=FAILED, message=self.source.status.error)
+        return replace(app.status, current_release=current, last_good_release=good)
+
+    def _health(self, status: ApplicationStatus) -> tuple[str, str]:
+        """A failed release that was undone leaves the application healthy, so only the message names it."""
+        current, note = status.current_release, self.source.status.error if self.source else ""
+        if self.unfinished or (self.awaits_commit and not note):
+            return RELEASING, ""
+        if current and current.phase == FAILED:
+            note = note or f"the last release failed: {current.message}"
+        if not self.workloads:
+            return DOWN, "its workloads were deleted" if status.version else note or "no release has created it"
+        counts = [_pod_counts(each) for each in self.workloads if not isinstance(each, Job)]
+        if counts and not any(wanted for _, wanted in counts):
+            return STOPPED, note
+        return min(self._problems(), key=lambda each: each[0] != DOWN, default=(HEALTHY, note))
+
+    def _problems(self) -> Iterator[tuple[str, str]]:
+        workers = [each for each in self.followers if isinstance(each, Deployment)]
+        everything: list[Workload] = [*self.workloads, *workers, *self.databases]
+        for each in everything:
+            (ready, wanted), is_main = _pod_counts(each), each is self.workloads[0]
+            if ready < wanted or (not wanted and (is_main or each in self.databases)):
+                state = "has failed" if isinstance(each, Job) else f"has {ready} of {wanted} pods available"
+                yield DOWN if is_main and not ready else DEGRADED, f"{_title(each)} {state}"
+            elif isinstance(each, Deployment) and each.status.unavailable_replicas:
+                yield DEGRADED, f"{_title(each)} has new pods that are not available"
+        outages, owners = [outage for e in self._operations for outage in e.status.outages], read_records(self.view)
+        for ingress in self.labelled(Ingress):
+            hosts = _hosts(ingress)
+            yield from ((DOWN, f"{each.host} is down: {each.cause}") for each in outages if each.host in hosts)
+            if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
+                yield DOWN, f"no proxy serves {_title(ingress)}"
+            for host in hosts:
+                if (owner := owners.get(host)) and owner.namespace != self.namespace and not owner.shared:
+                    yield DOWN if host == hosts[0] else DEGRADED, f"{host} belongs to another namespace"
+            for path in (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths):
+                if (service := path.backend.service) and not self.view.get(Service, self.namespace, service.name):
+                    yield DOWN, f"service/{service.name} does not exist"
+
+    def _urls(self) -> Iterator[str]:
+        ports = cluster_settings(self.view).spec.ingress
+        for ingress in self.labelled(Ingress):
+            scheme, port = ("https", ports.https_port) if ingress.spec.tls else ("http", ports.http_port)
+            yield from (f"{scheme}://{host}{'' if port in (None, 80, 443) else f':{port}'}" for host in _hosts(ingress))
+
+    def _last_backup(self) -> dt.datetime | None:
+        volumes = (self.view.get(PersistentVolume, "", each.spec.volume_name or "") for each in self.claims)
+        times = [last.at for each in volumes if each and (last := read_backup_status(each).last)]
+        return min(times).replace(microsecond=0) if times and len(times) == len(self.claims) else None
+
+
+def _pod_counts(workload: Workload) -> tuple[int, int]:
+    """Return the available and the desired number."""
+    if isinstance(workload, Job):
+        return int(not has_condition(workload, "Failed")), 1
+    if isinstance(workload, DaemonSet):
+        return workload.status.number_available or 0, workload.status.desired_number_scheduled or 0
+    return workload.status.available_replicas or 0, workload.spec.replicas or 0
+
+
+def _version(change_cause: str, image: str) -> str:
+    commit = re.match(r"[0-9a-f]{7}\b", change_cause) if not image or image.startswith("localhost/") else None
+    return commit[0] if commit else image.partition("@")[0].rpartition("/")[2]
+
+
+def _hosts(ingress: Ingress) -> tuple[str, ...]:
+    document = codec.to_builtins(ingress)
+    return tuple(each for each in ingress_hosts(document) if each not in redirected_hosts(document))
+
+
+def _title(obj: Object) -> str:
+    return f"{type(obj).__name__.lower()}/{obj.metadata.name}"
