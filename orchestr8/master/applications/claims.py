@@ -30,11 +30,11 @@ from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 from orchestr8.master.storage.transfer.sources import present_volume
-from orchestr8.master.storage.trash.earlier_data import find_earlier_data
+from orchestr8.master.storage.trash.earlier_data import EarlierDataSearch, find_earlier_data
 from orchestr8.util.names import is_generated_for
 
 _START_EMPTY = "`--deleted-data ignore` to start empty"
-_UNDELETE_SECONDS = 60.0
+_UNDELETE_SECONDS, _RECONNECT_SECONDS = 60.0, 20.0
 
 
 async def check_claims(
@@ -58,7 +58,7 @@ async def check_claims(
             check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
         if choice == "ignore":
             continue
-        if places := await _search(api, name):
+        if places := await _find_for_new_claim(api, name, choice):
             found[name] = places
         elif database and database not in versioned:
             await _check_no_other_version(api, database, name)
@@ -82,16 +82,26 @@ def _choose(api: RequesterApi, found: dict[str, list[EarlierData]], choice: str)
     return {name: places[0] for name, places in found.items() if choice == "restore"}
 
 
-async def _search(api: RequesterApi, name: str, *, with_backups: bool = True) -> list[EarlierData]:
-    """Return nothing for a claim that the API will reject. Its name would become a path in the backup target."""
-    if syntax.subdomain(name) or not api.may(
-        Attributes("create", "", "persistentvolumeclaims", namespace=api.namespace)
-    ):
-        return []
-    search = await find_earlier_data(api.deps, api.may, (api.namespace, name), with_backups=with_backups)
-    if search.unread and with_backups:
-        api.warn(f"cannot read {' or '.join(search.unread)}, which may have the data of an earlier claim {name}")
+async def _find_for_new_claim(api: RequesterApi, name: str, choice: str) -> list[EarlierData]:
+    search = await _search(api, name, retry_seconds=0.0 if choice == "warn" else _RECONNECT_SECONDS)
+    if search.unread:
+        problem = f"cannot read {' or '.join(search.unread)}, which may have the data of an earlier claim {name}"
+        if choice == "restore" and not search.found:
+            raise OperationFailed(problem, f"see `orchestr8 status` and deploy again, or use {_START_EMPTY}")
+        api.warn(problem)
     return search.found
+
+
+async def _search(
+    api: RequesterApi, name: str, *, with_backups: bool = True, retry_seconds: float = 0.0
+) -> EarlierDataSearch:
+    """Find nothing for a claim that the API will reject. Its name would become a path in the backup target."""
+    may_create = api.may(Attributes("create", "", "persistentvolumeclaims", namespace=api.namespace))
+    if syntax.subdomain(name) or not may_create:
+        return EarlierDataSearch([], [])
+    return await find_earlier_data(
+        api.deps, api.may, (api.namespace, name), with_backups=with_backups, retry_seconds=retry_seconds
+    )
 
 
 def _check_copied(namespace: str, states: dict[str, str]) -> None:
@@ -115,7 +125,7 @@ def _check_restored(claim: Document, cause: str, reason: str) -> None:
 
 
 async def _warn_not_restored(api: RequesterApi, name: str) -> None:
-    if place := next((each for each in await _search(api, name) if each.source), None):
+    if place := next((each for each in (await _search(api, name)).found if each.source), None):
         api.warn(
             f"nothing was restored, because the claim {name} exists and keeps its data. To replace it with the data "
             f"in {place.description}, run: {_restore_command(api.namespace, name, place.source)}"
@@ -124,7 +134,7 @@ async def _warn_not_restored(api: RequesterApi, name: str) -> None:
 
 async def _check_no_other_version(api: RequesterApi, database: str, claim: str) -> None:
     for version, other in older_postgres_claims(database, claim).items():
-        for place in await _search(api, other, with_backups=False):
+        for place in (await _search(api, other, with_backups=False)).found:
             raise OperationFailed(
                 f"nothing was created, because {claim} would start empty, and the data of an earlier database "
                 f"{database} with PostgreSQL {version} is in {place.description}",

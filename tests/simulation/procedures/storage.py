@@ -154,6 +154,7 @@ class SimStorage:
             self._volumes[name].disks.restored = self.restored_snapshots
         package = "orchestr8.worker.agent.storage"
         monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
+        monkeypatch.setattr("orchestr8.master.storage.backups.catalog._read_on_master", self._list_on_master)
         monkeypatch.setattr(f"{package}.backups.try_restore", AsyncMock(return_value=TrialReport()))
         monkeypatch.setattr(f"{package}.snapshots.summarize_changes", lambda *paths: ChangeSummary(modified=1))
 
@@ -185,6 +186,12 @@ class SimStorage:
     def trashed_lines(self) -> set[str]:
         entries = (data for volumes in self._volumes.values() for _, data in volumes.trash.kept.values())
         return {line for data in entries for line in data.decode().splitlines()}
+
+    async def _list_on_master(
+        self, view: object, sessions: object, repository: Repository, work: Path
+    ) -> list[BackupRecord]:
+        await trio.lowlevel.checkpoint()
+        return [record for record, _ in self.backups.get(repository.path, ())]
 
     def _append(self, source: str, text: bytes) -> None:
         self.writes.append(line := f"{text.decode().strip()} #{len(self.writes)}")

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.trash_messages import TrashItem, TrashListRequest
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.messages import BackupRecord
@@ -54,12 +55,26 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
 
 
 async def find_earlier_data(
-    deps: FeatureDeps, may: Callable[[Attributes], bool], claim: ClaimName, *, with_backups: bool
+    deps: FeatureDeps,
+    may: Callable[[Attributes], bool],
+    claim: ClaimName,
+    *,
+    with_backups: bool,
+    retry_seconds: float = 0.0,
 ) -> EarlierDataSearch:
-    """Return what the caller may know of. The search also has the namespace's ``trash``, which is not filtered."""
+    """Return what the caller may know of. The search also has the namespace's ``trash``, which is not filtered.
+
+    A ready node that does not respond is asked again for ``retry_seconds``, as it may have just lost its master.
+    """
     # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
     view, sees_all = deps.store.view(), may(_ANY_CLAIM)
-    survey = await survey_trash(view, deps.sessions, TrashListRequest(namespace=claim[0]), page_seconds=_TRASH_SECONDS)
+    query, deadline = TrashListRequest(namespace=claim[0]), trio.current_time() + retry_seconds
+    ready = {node.metadata.name for node in view.list(Node) if node.is_ready}
+    while True:
+        survey = await survey_trash(view, deps.sessions, query, page_seconds=_TRASH_SECONDS)
+        if ready.isdisjoint(survey.problems) or trio.current_time() >= deadline:
+            break
+        await trio.sleep(1)
     unread = [f"the trash of {place}" if sees_all else "a trash" for place in survey.problems]
     backups: list[BackupRecord] = []
     if with_backups and read_target(view) is not None:
