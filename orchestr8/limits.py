@@ -254,6 +254,7 @@ SOURCE_FETCH_SECONDS = 60
 SOURCE_FETCH_BYTES = 64 * MIB  # one commit of the whole repository, as git sends it
 SOURCE_RENDER_SECONDS = 90  # includes downloads
 SOURCE_TEXT_BYTES = 4 * MIB  # all manifests below the path
+COMMIT_PROJECT_BYTES = 2 * MIB  # a pushed Compose project with its mounted files, compressed
 SOURCE_OBJECTS = 1_000
 
 # -- notifications ------------------------------------------------------------------------------------

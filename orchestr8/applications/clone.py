@@ -260,14 +260,14 @@ def _confine_workload(manifest: Document, options: CloneOptions) -> None:
         for port in container.get("ports", ()):
             port.pop("hostPort", None)
             port.pop("hostIP", None)
-    if problems := list(_escapes(template)):
+    if problems := list(host_access(template)):
         raise BadRequest(f"it uses {', '.join(problems)}")
     ephemeral = (each["ephemeral"]["volumeClaimTemplate"] for each in pod.get("volumes", ()) if "ephemeral" in each)
     for claim in (*spec.get("volumeClaimTemplates", ()), *ephemeral):
         _detach_claim(claim, options)
 
 
-def _escapes(template: Document) -> Iterator[str]:
+def host_access(template: Document) -> Iterator[str]:
     """Yield the ways in which a pod could bypass its network policy or share files with production."""
     pod = template["spec"]
     yield from pod_security.violations(msgspec.convert(pod, PodSpec), "baseline")

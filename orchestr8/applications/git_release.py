@@ -14,6 +14,7 @@ from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.errors import BadRequest
 
 T = TypeVar("T", bound=msgspec.Struct)
 DEFAULT_PREVIEWS, PREVIEWS_MAX = 5, 20  # each one is a full copy of the data
@@ -100,11 +101,48 @@ def with_earlier_options(new: ReleaseRequest, earlier: ReleaseRequest) -> Releas
         secret_env=before.secret_env | app.secret_env,
         is_name_implied=app.is_name_implied,
     )
-    return replace(with_earlier_values(new, earlier), application=combined)
+    return replace(with_earlier_values(new, earlier), application=combined, deleted_data=new.deleted_data)
 
 
-def without_options(release: ReleaseRequest) -> ReleaseRequest:
-    """Return the request for a later commit. The Deployment remembers the options, with any changes since."""
+def with_project_options(plain: ReleaseRequest, *commands: ReleaseRequest) -> ReleaseRequest:
+    """Add the variables and the release command of successive commands, which no object of a project remembers."""
+    env, env_file, command = dict[str, str](), dict[str, str](), None
+    for each in commands:
+        app = each.application
+        env = {key: text for key, text in env.items() if key not in app.secret_env} | app.env
+        env_file = (env_file if app.env_file is None else app.env_file) | app.secret_env
+        for name in app.unset_env:
+            env.pop(name, None)
+            env_file.pop(name, None)
+        command = command if each.release_command is None else each.release_command or None
+    app = replace(plain.application, env=env, env_file=env_file or None, secret_env={}, unset_env=())
+    return replace(plain, application=app, release_command=command)
+
+
+def without_options(release: ReleaseRequest, *, is_project: bool) -> ReleaseRequest:
+    """Return the request for a later commit. The objects remember the options, with any changes since."""
     app = release.application
     plain = DeployOptions(name=app.name, namespace=app.namespace, image="", origin=app.origin)
-    return ReleaseRequest(application=plain, timeout_seconds=release.timeout_seconds)
+    request = ReleaseRequest(application=plain, timeout_seconds=release.timeout_seconds)
+    # Only a Compose file can add a claim, and the user's answer about deleted data was not meant for that claim.
+    return with_project_options(replace(request, deleted_data="refuse"), release) if is_project else request
+
+
+def check_project_options(app: DeployOptions, build: GitBuild) -> None:
+    """Raise BadRequest for an option that applies only to a single container."""
+    options = {
+        "--env-from": app.env_secrets,
+        "--database": app.databases,
+        "--volume": app.volume,
+        "--replicas": app.replicas is not None,
+        "--health-path": app.health_path,
+    }
+    for flag in filter(options.get, options):
+        raise BadRequest(f"{flag} does not apply to a Compose file: set it in that file, and deploy the URL without it")
+    kept = {"--dockerfile": build.dockerfile, "--target": build.target, "--build-arg": build.args}
+    for flag in filter(kept.get, kept):
+        raise BadRequest(f"{flag} does not apply to a Compose file: set it in that file, and pass {flag} ''")
+
+
+def names_project(options: ComposeOptions | None) -> bool:
+    return options is not None and any((*options.files, *options.profiles, options.service))

@@ -50,10 +50,11 @@ class Scope:
 
     directory: Path
     variables: Mapping[str, str]
+    home: Path | None = None
 
     def path(self, written: str) -> Path:
         if written == "~" or written.startswith("~/"):
-            written = str(Path.home()) + written[1:]
+            written = str(self.home or Path.home()) + written[1:]
         return Path(os.path.normpath(self.directory / written))
 
 
@@ -63,17 +64,15 @@ class ProjectFiles:
     ``unset`` collects the variables that were used but have no value.
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, here: Scope | None = None) -> None:
         self.unset: set[str] = set()
         self._documents_of: dict[Path, list[Document]] = {}
         self._reads = 0
-        here = Scope(Path.cwd(), options.environ)
+        self._here = here = here or Scope(Path.cwd(), options.environ)
         start = here.path(options.directory or ".")
         env_files = [here.path(each) for each in options.env_files]
         named = options.files or self._files_from_environment(self._scope(start, env_files, here.variables))
-        self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or _find_compose_files(
-            start
-        )
+        self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or self._find_files(start)
         is_given = options.directory or self._paths[:1] in ([], [STANDARD_INPUT])
         scope = self._scope(start if is_given else self._paths[0].parent, env_files, here.variables)
         self.name = self._name(options.name or scope.variables.get("COMPOSE_PROJECT_NAME"), scope)
@@ -99,11 +98,25 @@ class ProjectFiles:
         except ValueError as error:
             raise ManifestError(shown(path), str(error)) from error
 
+    def search_directories(self, start: Path) -> tuple[Path, ...]:
+        return (start, *start.parents)
+
+    def _find_files(self, start: Path) -> list[Path]:
+        """Return the Compose file in a directory or its nearest parent, and its override file."""
+        for directory in self.search_directories(start):
+            found, overrides = (
+                [directory / name for name in each if self.exists(directory / name)]
+                for each in (COMPOSE_FILE_NAMES, _OVERRIDES)
+            )
+            if found:
+                return found[:1] + overrides[:1]
+        return []
+
     def _require_files(self) -> None:
         if not self._paths:
             names = f"{COMPOSE_FILE_NAMES[0]} or {COMPOSE_FILE_NAMES[2]}"
             problem = f"no {names} found in this directory or its parents: specify the file with -f"
-            raise ManifestError(str(Path.cwd()), problem)
+            raise ManifestError(str(self._here.directory), problem)
 
     @staticmethod
     def _files_from_environment(scope: Scope) -> list[str]:
@@ -115,7 +128,7 @@ class ProjectFiles:
         variables: dict[str, str] = {}
         for path in env_files or filter(self.exists, [directory / ".env"]):
             variables |= self.env_file(path, {**variables, **outer})
-        return Scope(directory, {**variables, **outer})
+        return Scope(directory, {**variables, **outer}, self._here.home)
 
     def _name(self, given: str | None, scope: Scope) -> str:
         if given:
@@ -221,18 +234,6 @@ class ProjectFiles:
             base = shapes.without(base, each[2:]) if each[:2] == ("services", name) else base
         extended: Model = shapes.merged(base, service, keys.SERVICE)
         return extended
-
-
-def _find_compose_files(start: Path) -> list[Path]:
-    """Return the Compose file in a directory or its nearest parent, and its override file."""
-    for directory in (start, *start.parents):
-        found, overrides = (
-            [directory / name for name in each if (directory / name).is_file()]
-            for each in (COMPOSE_FILE_NAMES, _OVERRIDES)
-        )
-        if found:
-            return found[:1] + overrides[:1]
-    return []
 
 
 def _make_absolute(model: Model, scope: Scope) -> None:

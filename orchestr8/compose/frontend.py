@@ -46,7 +46,7 @@ def choose_frontend(project: Project, host: str, service: str, port: int | None,
     earlier = annotation(live, _BACKEND) if live else ""
     if not (service := service or earlier):
         listening = [name for name, each in project.services.items() if _tcp_ports(each)] or list(project.services)
-        on_http = [name for name in listening if any(map(_uses_proxy_port, project.services[name].get("ports", ())))]
+        on_http = [name for name in listening if any(map(uses_proxy_port, project.services[name].get("ports", ())))]
         candidates = on_http or [name for name in listening if "build" in project.services[name]] or listening
         service = candidates[0] if len(candidates) == 1 else ""
     if service not in project.services:
@@ -62,10 +62,10 @@ def choose_frontend(project: Project, host: str, service: str, port: int | None,
 def without_proxy_ports(project: Project, frontend: Frontend) -> Project:
     """Stop publishing the frontend on ports 80 and 443, which would divert the requests for all Ingresses."""
     for name, service in project.services.items():
-        if name != frontend.service and any(map(_uses_proxy_port, service.get("ports", ()))):
+        if name != frontend.service and any(map(uses_proxy_port, service.get("ports", ()))):
             raise Conflict(f"services.{name}.ports: Ingress needs ports 80 and 443, so publish another port")
     service = project.services[frontend.service]
-    kept = [each for each in service.get("ports", ()) if not _uses_proxy_port(each)]
+    kept = [each for each in service.get("ports", ()) if not uses_proxy_port(each)]
     return dataclasses.replace(project, services={**project.services, frontend.service: {**service, "ports": kept}})
 
 
@@ -147,5 +147,5 @@ def _tcp_ports(service: Service) -> list[int]:
     return sorted({*published, *(int(each) for each in exposed if each.isdecimal())})
 
 
-def _uses_proxy_port(port: Object) -> bool:
+def uses_proxy_port(port: Object) -> bool:
     return port["protocol"].lower() == "tcp" and values.port_range(port.get("published") or 0)[0] in _PROXY_PORTS

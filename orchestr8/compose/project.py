@@ -19,7 +19,7 @@ from orchestr8.manifests.manifest_text import ManifestError
 Service = dict[str, Any]
 FROM_ENV_FILES = "x-from-env-files"  # on a service: env file variables that `environment` does not override
 COPY_BYTES = 1000 * 1024  # a ConfigMap or Secret holds 1 MiB
-_COPY_FILES = 500
+COPY_FILES = 500
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
 _NAMESPACE_KEYS = ("network_mode", "ipc", "pid")
 _SECTIONS = ("networks", "volumes", "secrets", "configs")
@@ -205,8 +205,8 @@ def read_local(path: str) -> dict[str, LocalFile]:
                 found["" if each == root else str(each.relative_to(root))] = LocalFile(content, mode & 0o777)
             else:
                 raise ValueError(f"{each} is not a regular file")
-            if bytes_left < 0 or len(waiting) > _COPY_FILES:
-                raise ValueError(f"{path} has more than 1 MB or {_COPY_FILES} files")
+            if bytes_left < 0 or len(waiting) > COPY_FILES:
+                raise ValueError(f"{path} has more than 1 MB or {COPY_FILES} files")
     except OSError as error:
         raise ValueError(f"{error.filename}: {error.strerror}") from error
     if not found:

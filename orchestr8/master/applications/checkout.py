@@ -11,6 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from orchestr8 import limits
+from orchestr8.api.application import ComposeOptions
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildParams, ImageDetails
@@ -20,23 +21,32 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import build_inputs_digest
 from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
+from orchestr8.applications.git_release import check_project_options, names_project
+from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
-from orchestr8.applications.project_request import PendingBuild
+from orchestr8.applications.project_request import PendingBuild, ProjectRequest, ServiceBuild
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
 from orchestr8.errors import Unavailable
+from orchestr8.master.apiserver.admission.host_names import find_host_owner
 from orchestr8.master.applications.build import reuse_image
 from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.builds.ownership import usable_images
 from orchestr8.master.builds.permission import check_may_build, check_untrusted_build
-from orchestr8.master.clones.record import find_production
+from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
+from orchestr8.master.sources.followed import (
+    check_same_kind,
+    served_hosts,
+)
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
 from orchestr8.master.sources.reader import guard_for
 from orchestr8.master.sources.record import SourceFailure, application_remedy
 from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
-from orchestr8.master.sources.rendering import pack_commit
+from orchestr8.master.sources.render.project_messages import CommitBuild, ProjectInputs
+from orchestr8.master.sources.rendering import load_commit_project, pack_commit
+from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.rpc.methods.workers import IMAGE_CONTEXT_PUT, ContextParams
 from orchestr8.util.build_queue import BuildQueue, QueueLimits
 
@@ -47,7 +57,7 @@ _UPLOAD_SECONDS = 600.0
 
 
 async def with_checkout(session: ReleaseSession, checkout: GitCheckout) -> ReleaseRequest:
-    """Return the session's request with its image's name and its build. Raises OperationFailed and Unavailable."""
+    """Return the session's request with its image and build, or its project. Raises OperationFailed and Unavailable."""
     check_may_build(session.run.requester, session.view, session.namespace)
     try:
         session.run.progress.step("waiting for other fetches")
@@ -63,7 +73,7 @@ async def with_checkout(session: ReleaseSession, checkout: GitCheckout) -> Relea
 
 
 async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> ReleaseRequest:
-    run, deps, build = session.run, session.deps, checkout.build
+    run, deps = session.run, session.deps
     credentials = await _read_secret(session, checkout, checkout.spec.secret) if checkout.spec.secret else {}
     secrets = await _read_build_secrets(session, checkout)
     guard = guard_for(deps, run.requester, (deps.cluster_cidr, deps.service_cidr))
@@ -72,31 +82,91 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
         cause = f"{commit[:7]} {subject}"[:CHANGE_CAUSE_CHARS]
         run.print(NOTE, f"Releasing commit {cause}")
         await run.write(change_cause=cause)
-        earlier, nodes = _earlier_builds(session), [codec.to_builtins(each) for each in session.view.list(Node)]
-        architecture = _choose_architecture(session, nodes, earlier)
-        packed = await pack_commit(directory, commit, checkout.spec.path, build, architecture)
-        name, source = _name_image(session, checkout, packed, earlier)
-        needs = "use build secrets" if secrets else packed.rewrite and f"build {packed.rewrite}"
+        request = replace(session.request, change_cause=cause)
+        if not names_project(checkout.compose):
+            build = CommitBuild(
+                name=session.name,
+                path=checkout.spec.path,
+                options=checkout.build,
+                secrets=secrets,
+                no_cache=checkout.no_cache,
+            )
+            if (packed := await _pack(session, directory, commit, build)) is not None:
+                check_same_kind(session.view, session.namespace, session.name, to_project=False)
+                built = await _prepare_build(session, directory, build, packed)
+                architecture = packed.details.architecture
+                app = replace(request.application, image=built.image, architecture=architecture, is_image_loaded=True)
+                return replace(request, application=app, details=built.details, build=built.pending)
+        project = await _prepare_project(session, replace(checkout, commit=commit), directory, secrets)
+        return replace(request, project=project)
+
+
+async def _prepare_project(
+    session: ReleaseSession, checkout: GitCheckout, directory: Path, secrets: dict[str, bytes]
+) -> ProjectRequest:
+    view, namespace, app = session.view, session.namespace, session.request.application
+    check_same_kind(view, namespace, app.name, to_project=True)
+    check_project_options(app, checkout.build)
+    if namespace == "kube-system":
+        raise OperationFailed("a pushed Compose file could read the cluster's keys in kube-system", "choose another -n")
+    hosts = {*served_hosts(view, namespace, app.name), *HostChange.of(app).served}
+    is_copy = find_copy(view, namespace) is not None
+    existing = ApplicationMembers(view, namespace, app.name).project  # such as my_shop for the application my-shop
+    inputs = ProjectInputs(
+        name=existing or app.name,
+        path=checkout.spec.path,
+        options=checkout.compose or ComposeOptions(),
+        variables=(app.env_file or {}) | app.secret_env | app.env,
+        build_secrets=secrets,
+        has_host=bool(hosts) or is_copy,  # a copy publishes no port in any case
+        is_new=not existing,
+    )
+    project = await load_commit_project(directory, checkout.commit, inputs)
+    for host in (each for each in project.hosts if each not in hosts and not is_copy):
+        # The requester may be allowed to share any namespace's host name, but has not chosen this one.
+        if (held := find_host_owner(session.view, host)) and held.owner != namespace and not held.lists(namespace):
+            cause = f"x-orchestr8 names {host}, but {held.host} belongs to namespace {held.owner}"
+            raise OperationFailed(cause, f"remove the name, or deploy the URL with --host {host}")
+    session.warn(*project.warnings)
+    builds = {}
+    for service, each in project.builds.items():
+        build = replace(each, no_cache=each.no_cache or checkout.no_cache)
+        packed = await _pack(session, directory, checkout.commit, build)
+        assert packed is not None  # the build names its Dockerfile
+        builds[service] = await _prepare_build(session, directory, build, packed)
+    return ProjectRequest(name=inputs.name, bundle=project.bundle, builds=builds, service=inputs.options.service)
+
+
+async def _pack(session: ReleaseSession, directory: Path, commit: str, build: CommitBuild) -> PackedContext | None:
+    architecture = build.architecture or _choose_architecture(session, build.name)
+    return await pack_commit(directory, commit, build.path, build.options, architecture, tuple(build.secrets))
+
+
+async def _prepare_build(
+    session: ReleaseSession, directory: Path, build: CommitBuild, packed: PackedContext
+) -> ServiceBuild:
+    """Upload the packed context, unless a node already has the image."""
+    earlier, architecture = _earlier_builds(session, build.name), packed.details.architecture
+    name, node = _name_image(session, build, packed, earlier)
+    if node:
+        await reuse_image(session, name)
+    else:
+        needs = "use build secrets" if build.secrets else packed.rewrite and f"build {packed.rewrite}"
         previous = earlier[0].spec.source or "" if earlier else ""
-        if not (node := source):
-            node = choose_node(nodes, architecture, previous, needs, is_untrusted=True)["metadata"]["name"]
-            check_untrusted_build(session.view, session.namespace, node)
-            run.print(NOTE, f"Building {session.name} on {node} ({architecture})")
-            await _upload(session, node, directory / ARCHIVE, packed)
-        else:
-            await reuse_image(session, name)
+        node = choose_node(_nodes(session), architecture, previous, needs, is_untrusted=True)["metadata"]["name"]
+        check_untrusted_build(session.view, session.namespace, node)
+        session.run.print(NOTE, f"Building {build.name} on {node} ({architecture})")
+        await _upload(session, node, directory / ARCHIVE, packed)
     params = BuildParams(
         pod_uid="",
         context=packed.digest,
         dockerfile=packed.dockerfile,
-        args=(build.args or {}) | packed.commit_args,
-        target=build.target or "",
-        no_cache=checkout.no_cache,
-        secrets=secrets,
+        args=(build.options.args or {}) | packed.commit_args,
+        target=build.options.target or "",
+        no_cache=build.no_cache,
+        secrets=build.secrets,
     )
-    app = replace(session.request.application, image=name, architecture=architecture, is_image_loaded=True)
-    pending = PendingBuild(node, params)
-    return replace(session.request, application=app, details=packed.details, build=pending, change_cause=cause)
+    return ServiceBuild(image=name, details=packed.details, pending=PendingBuild(node, params))
 
 
 async def _read_secret(session: ReleaseSession, checkout: GitCheckout, name: str) -> dict[str, bytes]:
@@ -118,47 +188,52 @@ async def _read_build_secrets(session: ReleaseSession, checkout: GitCheckout) ->
     return values
 
 
-def _name_prefix(session: ReleaseSession) -> str:
-    return f"localhost/{session.namespace}/{session.name}:"
+def _nodes(session: ReleaseSession) -> list[Document]:
+    return [codec.to_builtins(each) for each in session.view.list(Node)]
 
 
-def _earlier_builds(session: ReleaseSession) -> list[LoadedImage]:
-    """Return the application's built images, newest first."""
+def _name_prefix(session: ReleaseSession, name: str) -> str:
+    return f"localhost/{session.namespace}/{name}:"
+
+
+def _earlier_builds(session: ReleaseSession, name: str) -> list[LoadedImage]:
+    """Return the built images of an application or service, newest first."""
     built = (each for each in usable_images(session.view, session.namespace) if DETAILS in each.metadata.annotations)
-    own = (each for each in built if each.spec.names[0].startswith(_name_prefix(session)))
+    own = (each for each in built if each.spec.names[0].startswith(_name_prefix(session, name)))
     return sorted(own, key=lambda each: each.metadata.annotations.get(REQUESTED_AT, ""), reverse=True)
 
 
-def _choose_architecture(session: ReleaseSession, nodes: list[Document], earlier: list[LoadedImage]) -> str:
+def _choose_architecture(session: ReleaseSession, name: str) -> str:
     """Build for the architecture in use, because a volume ties the pod to its node."""
-    deployment = session.view.get(Deployment, session.namespace, session.name)
+    deployment = session.view.get(Deployment, session.namespace, name)
     if deployment is not None and (pinned := deployment.spec.template.spec.node_selector.get(ARCHITECTURE_LABEL)):
         return pinned
+    earlier = _earlier_builds(session, name)
     details = (msgspec.json.decode(each.metadata.annotations[DETAILS], type=ImageDetails) for each in earlier)
-    return choose_architecture(nodes, next((each.architecture for each in details), ""))
+    return choose_architecture(_nodes(session), next((each.architecture for each in details), ""))
 
 
 def _name_image(
-    session: ReleaseSession, checkout: GitCheckout, packed: PackedContext, earlier: list[LoadedImage]
+    session: ReleaseSession, build: CommitBuild, packed: PackedContext, earlier: list[LoadedImage]
 ) -> tuple[str, str]:
     """Return the image's name, and a node that already has the image or "". A name never changes its content."""
-    build, view = checkout.build, session.view
+    options, view = build.options, session.view
     usable = usable_images(view, session.namespace)
     bases = (each for each in usable if set(packed.base_images) & set(each.spec.normalized_names))
-    name = _name_prefix(session) + build_inputs_digest(
+    name = _name_prefix(session, build.name) + build_inputs_digest(
         packed.files_digest,
         packed.dockerfile,
         base_digests=[each.spec.blobs[0].digest for each in bases],
-        args=(build.args or {}) | packed.commit_args,
-        target=build.target or "",
+        args=(options.args or {}) | packed.commit_args,
+        target=options.target or "",
         architecture=packed.details.architecture,
-        secret_ids=build.secrets or (),
+        secret_ids=build.secrets,
         is_rewritten=bool(packed.rewrite),
     )
     same = next((each for each in earlier if each.spec.names[0].startswith(name)), None)
     if same is None:
         return name, ""
-    if not checkout.no_cache and (holders := loaded_on(same) & ready_nodes(view)):
+    if not build.no_cache and (holders := loaded_on(same) & ready_nodes(view)):
         return same.spec.names[0], min(holders)
     return f"{name}-{int(session.deps.clock.now().timestamp() * 1000):x}", ""
 

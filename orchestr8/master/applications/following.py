@@ -7,19 +7,33 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from orchestr8.api.application import ComposeOptions
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import FAILED
-from orchestr8.applications.git_release import FollowRequest, GitLocation, with_earlier_options, with_earlier_values
+from orchestr8.applications.git_release import (
+    FollowRequest,
+    GitLocation,
+    check_project_options,
+    names_project,
+    with_earlier_options,
+    with_earlier_values,
+    with_project_options,
+)
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.objects import ApplicationOrigin
 from orchestr8.applications.origin import check_same_origin, dockerfile_name, repository_name
 from orchestr8.errors import BadRequest, Conflict
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.sources import record
+from orchestr8.master.sources.followed import (
+    check_same_kind,
+    is_project,
+)
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.sources.route import store_source
@@ -28,11 +42,12 @@ from orchestr8.store.view import View
 _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
 
 
-async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -> dict[str, Any]:
+async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowRequest) -> dict[str, Any]:
     """Store the source, and return it as the route for sources does."""
-    app = request.release.application
-    if app.image or request.release.build or request.release.details:
-        raise BadRequest("release: must not have an image, because each commit is built")
+    app, given = request.release.application, request.release
+    check_may_build(user, deps.store.view(), app.namespace)
+    if app.image or given.build or given.details or given.project or given.database:
+        raise BadRequest("release: must not have an image, a project or a database, because each commit is built")
 
     def describe(before: Source | None) -> tuple[SourceSpec, FollowedApplication]:
         view, options = deps.store.view(), request
@@ -44,14 +59,22 @@ async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -
                 f"{app.name} already follows {repository_name(before.spec.url, before.spec.path)}. "
                 f"Choose another name with --name, or pass --name {app.name} if it is the same application"
             )
+        of_project = is_project(view, app.namespace, app.name)
         if followed is not None:
             earlier = reveal(view, followed.options, FollowRequest)
             options = _with_earlier(request, earlier, followed)
             _check_same_dockerfile(view, request, options, earlier)
+            if of_project:
+                kept = with_project_options(options.release, earlier.release, request.release)
+                options = replace(options, release=kept)
+        if names_project(options.compose) or options.build.dockerfile:
+            check_same_kind(view, app.namespace, app.name, to_project=names_project(options.compose))
+        if of_project or names_project(options.compose):
+            check_project_options(app, options.build)
         for pattern in options.preview_patterns:
             record.check_branch_pattern(pattern)
         if options.previews:
-            check_may_clone(view, call.identity, app.namespace, action="--previews")
+            check_may_clone(view, user, app.namespace, action="--previews")
         spec = record.checked(app.name, _spec_of(options.location))
         origin = _origin(options)
         release = replace(options.release, application=replace(options.release.application, origin=origin))
@@ -64,7 +87,7 @@ async def follow_branch(deps: FeatureDeps, call: Call, request: FollowRequest) -
             followed, options=concealed, has_new_options=True, generation=number, options_generation=number
         )
 
-    return await store_source(deps, call, app.namespace, app.name, describe)
+    return await store_source(deps, user, app.namespace, app.name, describe)
 
 
 def _origin(request: FollowRequest) -> ApplicationOrigin:
@@ -94,6 +117,8 @@ def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: Foll
         each.phase == FAILED and each.generation >= followed.options_generation for each in followed.releases
     )
     is_pending = followed.has_new_options and not has_failed  # after a failure, an option may have been the cause
+    kept = None if request.build.dockerfile else earlier.compose
+    compose = with_earlier_values(request.compose or ComposeOptions(), kept or ComposeOptions())
     return replace(
         request,
         location=with_earlier_values(request.location, earlier.location),
@@ -101,6 +126,7 @@ def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: Foll
         other_previews=earlier.other_previews if request.previews is None else request.other_previews,
         max_previews=request.max_previews or earlier.max_previews,
         build=with_earlier_values(request.build, earlier.build),
+        compose=compose if names_project(compose) else None,
         release=with_earlier_options(request.release, earlier.release) if is_pending else request.release,
     )
 

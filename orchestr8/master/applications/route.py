@@ -43,8 +43,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         following = call.request.json(FollowRequest)
         named = replace(following.release, application=replace(following.release.application, name=call.rest[1]))
         following = replace(following, release=await _checked(deps, call, named, is_built_later=True))
-        check_may_build(call.identity, deps.store.view(), namespace)
-        return json_response(await follow_branch(deps, call, following))
+        return json_response(await follow_branch(deps, call.identity, following))
     request = await _checked(deps, call, call.request.json(ReleaseRequest))
     view = deps.store.view()
     builds = [each.pending for each in request.project.builds.values()] if request.project else [request.build]

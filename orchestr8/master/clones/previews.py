@@ -16,15 +16,12 @@ from functools import partial
 from msgspec.structs import replace
 
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.encoding import codec
-from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import SUCCEEDED, Operation
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE
 from orchestr8.api.storage.volume import RESTORE_PENDING
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.git_release import FollowRequest, without_options
-from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
@@ -38,6 +35,7 @@ from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources import record
 from orchestr8.master.sources.branches import GitCheckout, combined_step, commit_release, write_step
+from orchestr8.master.sources.followed import is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import BranchPreview, Source
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage.snapshots.sources import volume_of_claim
@@ -134,7 +132,7 @@ def _next_phase(view: View, source: Source, preview: BranchPreview) -> str:
     is_terminating = namespace is not None and namespace.metadata.deletion_timestamp is not None
     # One clone at a time leaves turns for production's releases.
     is_busy = any(each.spec.type == CLONE for each in unfinished_requests(view, source.namespace))
-    has_original = followed.released is not None and view.get(Deployment, source.namespace, source.name) is not None
+    has_original = followed.released is not None and is_deployed(view, source.namespace, source.name)
     is_possible = has_original and not is_terminating and not is_busy
     return CLONING if is_possible and not _awaits_data(view, source.namespace) else ""
 
@@ -154,9 +152,7 @@ def _awaits_data(view: View, namespace: str) -> bool:
 def _start_clone(
     deps: FeatureDeps, view: View, source: Source, preview: BranchPreview
 ) -> tuple[BranchPreview, TransactionStep]:
-    ingress = view.get(Ingress, source.namespace, source.name)
-    hosts = ingress_hosts(codec.to_builtins(ingress) if ingress is not None else None)
-    main_host = first_own_host(view, source.namespace, hosts)
+    main_host = first_own_host(view, source.namespace, served_hosts(view, source.namespace, source.name))
     host = main_host and f"{preview_label(source, preview.branch)}.{main_host}"
     parameters = CloneParameters(
         copy=preview.namespace, host=host, main_host=main_host, preview=PreviewOf(source.name, preview.branch)
@@ -172,14 +168,17 @@ def _start_release(
 ) -> tuple[BranchPreview, TransactionStep]:
     assert source.application is not None
     options = reveal(view, source.application.options, FollowRequest)
-    plain, original = without_options(options.release), view.get(Deployment, source.namespace, source.name)
-    request = replace(
-        plain,
-        application=replace(plain.application, namespace=preview.namespace),
-        release_command=original.metadata.annotations.get(RELEASE_COMMAND, "") if original is not None else None,
-    )
+    of_project = is_project(view, source.namespace, source.name)
+    plain = without_options(options.release, is_project=of_project)
+    request = replace(plain, application=replace(plain.application, namespace=preview.namespace), deleted_data="ignore")
+    if not of_project and (original := view.get(Deployment, source.namespace, source.name)) is not None:
+        request = replace(request, release_command=original.metadata.annotations.get(RELEASE_COMMAND, ""))
     checkout = GitCheckout(
-        spec=source.spec, commit=preview.commit, build=options.build, secrets_namespace=source.namespace
+        spec=source.spec,
+        commit=preview.commit,
+        build=options.build,
+        compose=options.compose,
+        secrets_namespace=source.namespace,
     )
     operation, step = commit_release(deps, view, source.owner.identity, request, checkout)
     return replace(preview, operation=operation.name), step

@@ -12,8 +12,8 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from orchestr8.api.application import ComposeOptions
 from orchestr8.api.operation import RELEASE, STORED_KIND, Operation, ReleaseParameters
-from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, GitBuild, without_options
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import Expired, Orchestr8Error, TooManyRequests
@@ -24,6 +24,7 @@ from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.route import cancel_step, new_operation, operation_spec
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources import record
+from orchestr8.master.sources.followed import is_deployed, is_project
 from orchestr8.master.sources.record import Source, SourceFailure, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes, with_release
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -43,6 +44,7 @@ class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
     commit: str
     build: GitBuild
     secrets_namespace: str
+    compose: ComposeOptions | None = None
     no_cache: bool = False
     repeats_command: bool = False
 
@@ -80,12 +82,14 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
         options = reveal(view, followed.options, FollowRequest)
         if not followed.has_new_options:
             _require_deployment(view, current)
-            options = replace(options, release=without_options(options.release), no_cache=False)
+            plain = without_options(options.release, is_project=is_project(view, source.namespace, source.name))
+            options = replace(options, release=plain, no_cache=False)
         last_generation = max([followed.options_generation, *(each.generation for each in followed.releases)])
         checkout = GitCheckout(
             spec=current.spec,
             commit=commit,
             build=options.build,
+            compose=options.compose,
             secrets_namespace=current.namespace,
             no_cache=options.no_cache,
             repeats_command=followed.generation > last_generation,  # `source sync` has raised it
@@ -133,10 +137,12 @@ async def record_outcomes(deps: FeatureDeps) -> None:
 
 
 def _require_deployment(view: View, source: Source) -> None:
-    """Without its Deployment, a release would recreate the application without its host name and volume."""
-    if view.get(Deployment, source.namespace, source.name) is None:
+    """Without its workloads, a release would recreate the application without its host name and volume."""
+    if not is_deployed(view, source.namespace, source.name):
+        released = source.application.released if source.application is not None else None
+        kind = "project" if released is not None and released.project_images else "deployment"
         raise SourceFailure(
-            f"deployment {source.name} was deleted, so new commits are not released",
+            f"{kind} {source.name} was deleted, so new commits are not released",
             f"orchestr8 source remove {source.name} -n {source.namespace}  # or deploy the URL again with all options",
         )
 

@@ -172,6 +172,7 @@ class CommitRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     phase: str = RUNNING
     message: str = ""
     image: str = ""
+    project_images: tuple[str, ...] = ()  # only in ``FollowedApplication.released``
     started_at: dt.datetime
     finished_at: dt.datetime | None = None
 

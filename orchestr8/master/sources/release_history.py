@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RUNNING, SUCCEEDED, Operation
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.sources.followed import project_images
 from orchestr8.master.sources.record import CommitRelease, Source, SourceStatus
 from orchestr8.store.view import View
 
@@ -29,7 +30,10 @@ def with_outcomes(view: View, source: Source) -> Source:
     for before, after in zip(reversed(followed.releases), reversed(releases), strict=True):
         if after.phase == SUCCEEDED != before.phase:
             has_new_options = followed.has_new_options and after.generation < followed.options_generation
-            followed = replace(followed, released=after, has_new_options=has_new_options)
+            images = tuple(sorted(project_images(view, source.namespace, source.name)))
+            followed = replace(
+                followed, released=replace(after, project_images=images), has_new_options=has_new_options
+            )
     return replace(source, application=replace(followed, releases=releases))
 
 
@@ -68,5 +72,7 @@ def is_overridden(view: View, source: Source) -> bool:
     """Return whether the application no longer has the released commit's image, as after a rollback."""
     if source.application is None or (released := source.application.released) is None:
         return False
+    if images := project_images(view, source.namespace, source.name):
+        return not images.issubset(released.project_images)
     deployment = view.get(Deployment, source.namespace, source.name)
     return deployment is None or all(each.image != released.image for each in deployment.spec.template.spec.containers)

@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import sys
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +21,15 @@ from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.build_context import ContextRequest, ContextResult, PackedContext
-from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, Rendered, RenderRequest, RenderResult
+from orchestr8.master.sources.render.messages import (
+    PUSH_A_FIX,
+    DownloadProxy,
+    RenderContext,
+    Rendered,
+    RenderRequest,
+    RenderResult,
+)
+from orchestr8.master.sources.render.project_messages import CommitProject, LoadRequest, ProjectInputs
 from orchestr8.release import tree
 from orchestr8.util import limited_programs
 from orchestr8.util.limited_programs import ChildLimits, ChildResult, DiskLimitExceeded
@@ -59,8 +68,13 @@ async def render(
     return result.rendered
 
 
-async def pack_commit(directory: Path, commit: str, path: str, build: GitBuild, architecture: str) -> PackedContext:
-    """Write the build context of a commit in ``directory``/repository next to it. Raises SourceFailure and OSError."""
+async def pack_commit(
+    directory: Path, commit: str, path: str, build: GitBuild, architecture: str, secret_ids: tuple[str, ...] = ()
+) -> PackedContext | None:
+    """Write the build context of a commit in ``directory``/repository next to it. Raises SourceFailure and OSError.
+
+    Return None if the build names no Dockerfile and ``path`` has a Compose file.
+    """
     request = ContextRequest(
         git=_find_program("git") or "git",
         repository=str(directory / "repository"),
@@ -70,28 +84,49 @@ async def pack_commit(directory: Path, commit: str, path: str, build: GitBuild, 
         args=build.args or {},
         target=build.target or "",
         architecture=architecture,
-        secret_ids=tuple(build.secrets or ()),
+        secret_ids=secret_ids,
         cpu_seconds=limits.BUILD_FILES_CPU_SECONDS,
     )
-    command = (*_PYTHON_MODULE, "orchestr8.master.sources.render.build_context")
-    budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, 2 * limits.MIB, limits.SOURCE_RENDER_SECONDS)
+    output = await _read_commit(directory, "build_context", request, partial(_too_large_to_pack, commit))
+    result = msgspec.msgpack.decode(output, type=ContextResult)
+    if result.error:
+        raise SourceFailure(f"cannot build commit {commit[:7]}: {result.error}", result.remedy)
+    return result.packed
+
+
+async def load_commit_project(directory: Path, commit: str, inputs: ProjectInputs) -> CommitProject:
+    """Return the Compose project of a commit in ``directory``/repository. Raises SourceFailure and OSError."""
+
+    def too_large(limit: str) -> SourceFailure:
+        return SourceFailure(f"reading the Compose files exceeded the leader's limit of {limit}", PUSH_A_FIX)
+
+    request = LoadRequest(_find_program("git") or "git", str(directory / "repository"), commit, inputs)
+    output = await _read_commit(directory, "compose_project", request, too_large)
+    project = msgspec.msgpack.decode(output, type=CommitProject)
+    if project.error:
+        raise SourceFailure(f"cannot deploy commit {commit[:7]}: {project.error}", PUSH_A_FIX)
+    return project
+
+
+async def _read_commit(
+    directory: Path, module: str, request: msgspec.Struct, too_large: Callable[[str], SourceFailure]
+) -> bytes:
+    command = (*_PYTHON_MODULE, f"orchestr8.master.sources.render.{module}")
+    budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, limits.COMMIT_PROJECT_BYTES, limits.SOURCE_RENDER_SECONDS)
     try:
         async with _SLOTS:
             stdin = msgspec.msgpack.encode(request)
             finished = await limited_programs.run_limited(command, directory, _environment(directory), budget, stdin)
     except DiskLimitExceeded as error:
-        raise _too_large_to_pack(commit, f"{_DISK_BYTES // limits.MIB} MiB of disk space") from error
+        raise too_large(f"{_DISK_BYTES // limits.MIB} MiB of disk space") from error
     except ProgramTimeout as error:
-        raise _too_large_to_pack(commit, f"{budget.seconds} s") from error
+        raise too_large(f"{budget.seconds} s") from error
     if finished.status == -signal.SIGKILL or "MemoryError" in finished.errors:
-        raise _too_large_to_pack(commit, f"{MEMORY_BYTES // limits.MIB} MiB of memory")
+        raise too_large(f"{MEMORY_BYTES // limits.MIB} MiB of memory")
     if finished.status:
         get_logger().error("packing a commit failed", status=finished.status, errors=finished.errors)
         raise SourceFailure("packing failed with an internal error", "journalctl -u orchestr8-master  # on the leader")
-    result = msgspec.msgpack.decode(finished.output, type=ContextResult)
-    if result.packed is None:
-        raise SourceFailure(f"cannot build commit {commit[:7]}: {result.error}", result.remedy)
-    return result.packed
+    return finished.output
 
 
 def _too_large_to_pack(commit: str, limit: str) -> SourceFailure:

@@ -23,8 +23,10 @@ from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.api.operation import FINAL_PHASES
 from orchestr8.applications.public_host import WAKE_PATH
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.access.public_host import public_url
+from orchestr8.master.apiserver.authorization import check, is_allowed
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -48,17 +50,20 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
         case "GET", [] | [_]:
             return json_response({"items": await _visible_sources(deps, call)})
         case "PUT", [namespace, name]:
-            _require_writer(call, namespace)
+            call.require(_permission("create", namespace))
+            call.require(_permission("update", namespace))
             return json_response(await _add(deps, call, namespace, name))
         case "DELETE", [namespace, name]:
             call.require(_permission("delete", namespace))
             await deps.store.read_barrier()
             source = _existing(record.read(deps.store.view(), record.key_of(namespace, name)), namespace, name)
             await deps.store.propose(Txn(deps.names.uid(), (), (Delete(source.key),)))
-            return json_response(_to_json(deps, call, source))
+            return json_response(_to_json(deps, call.identity, source))
         case "POST", [namespace, name, "sync"]:
             call.require(_permission("update", namespace))
-            return json_response(_to_json(deps, call, await _request_run(deps, namespace, name, releases_again=True)))
+            return json_response(
+                _to_json(deps, call.identity, await _request_run(deps, namespace, name, releases_again=True))
+            )
     raise NotFound(NO_SUCH_RESOURCE)
 
 
@@ -78,7 +83,7 @@ async def _visible_sources(deps: FeatureDeps, call: Call) -> list[msgspec.Raw]:
     items = []
     for each in record.all_sources(deps.store.view()):
         if call.rest in ([], [each.namespace]) and call.may(_permission("list", each.namespace)):
-            items.append(msgspec.Raw(msgspec.json.encode(_to_json(deps, call, each))))
+            items.append(msgspec.Raw(msgspec.json.encode(_to_json(deps, call.identity, each))))
             await trio.lowlevel.checkpoint()
     return items
 
@@ -97,26 +102,26 @@ async def _add(deps: FeatureDeps, call: Call, namespace: str, name: str) -> dict
             raise Conflict(f'source "{name}" already exists: choose another name, or use --replace')
         return spec, None
 
-    return await store_source(deps, call, namespace, name, describe)
+    return await store_source(deps, call.identity, namespace, name, describe)
 
 
 async def store_source(
     deps: FeatureDeps,
-    call: Call,
+    user: Identity,
     namespace: str,
     name: str,
     describe: Callable[[Source | None], tuple[SourceSpec, FollowedApplication | None]],
 ) -> dict[str, Any]:
-    """Add or replace a source that acts as the caller. ``describe`` gets the existing one.
+    """Add or replace a source that acts as the user. ``describe`` gets the existing one.
 
     An application keeps its webhook, because its command is repeated for every change of an option.
     """
-    _require_writer(call, namespace)
-    owner, token = new_owner(call.identity, deps.store.view(), deps.clock.now()), deps.names.uid().replace("-", "")
+    _require_writer(deps.store.view(), user, namespace)
+    owner, token = new_owner(user, deps.store.view(), deps.clock.now()), deps.names.uid().replace("-", "")
 
     def added(before: Source | None) -> Source:
         view, (spec, application) = deps.store.view(), describe(before)
-        _check_may_store(view, call, namespace, spec, is_new=before is None)
+        _check_may_store(view, user, namespace, spec, is_new=before is None)
         old = before.status if before is not None else SourceStatus()
         return Source(
             namespace=namespace,
@@ -133,23 +138,23 @@ async def store_source(
     source = await _change(deps, namespace, name, added)
     webhook = {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
     webhook["publicUrl"] = public_url(deps.store.view(), WAKE_PATH)
-    return _to_json(deps, call, source) | (webhook if source.webhook_digest == _digest(token) else {})
+    return _to_json(deps, user, source) | (webhook if source.webhook_digest == _digest(token) else {})
 
 
 async def restore_source(deps: FeatureDeps, call: Call, source: Source) -> None:
     """Store a deleted source again. The caller must have checked that it may act as the source's owner."""
 
     def restored(before: Source | None) -> Source:
-        _require_writer(call, source.namespace)
-        _check_may_store(deps.store.view(), call, source.namespace, source.spec, is_new=before is None)
+        _require_writer(deps.store.view(), call.identity, source.namespace)
+        _check_may_store(deps.store.view(), call.identity, source.namespace, source.spec, is_new=before is None)
         return before or source
 
     await _change(deps, source.namespace, source.name, restored)
 
 
-def _check_may_store(view: View, call: Call, namespace: str, spec: SourceSpec, *, is_new: bool) -> None:
+def _check_may_store(view: View, user: Identity, namespace: str, spec: SourceSpec, *, is_new: bool) -> None:
     for secret in filter(None, (spec.secret, spec.decryption_secret)):
-        call.require(_secret_permission(namespace, secret))
+        check(user, _secret_permission(namespace, secret), view)
     if (stored := view.stored("Namespace", "", namespace)) is None:
         raise NotFound(f'namespaces "{namespace}" not found')
     if stored.obj.metadata.deletion_timestamp is not None:
@@ -199,11 +204,14 @@ def _existing(source: Source | None, namespace: str, name: str) -> Source:
     return source
 
 
-def _to_json(deps: FeatureDeps, call: Call, source: Source) -> dict[str, Any]:
+def _to_json(deps: FeatureDeps, user: Identity, source: Source) -> dict[str, Any]:
     """Return a source without the objects outside its namespace that the caller may not list.
 
     The owner may have more permissions than the caller. Errors that could describe such objects are hidden too.
     """
+
+    def may(attributes: Attributes) -> bool:
+        return is_allowed(user, attributes, deps.store.view())
 
     @functools.cache
     def is_visible(kind: str, namespace: str) -> bool:
@@ -211,13 +219,13 @@ def _to_json(deps: FeatureDeps, call: Call, source: Source) -> dict[str, Any]:
             return True
         served = (each for each in _CATALOG.served(deps.store.view()).kinds if each.kind == kind)
         needed = [Attributes("list", each.group, each.plural, namespace=namespace) for each in served]
-        return all(map(call.may, needed or [Attributes("list", ALL, ALL, namespace=namespace)]))
+        return all(map(may, needed or [Attributes("list", ALL, ALL, namespace=namespace)]))
 
-    if source.status.sealed_error and call.may(_secret_permission(source.namespace, source.spec.decryption_secret)):
+    if source.status.sealed_error and may(_secret_permission(source.namespace, source.spec.decryption_secret)):
         source = with_unsealed_error(deps.store.view(), source)
     source = with_outcomes(deps.store.view(), source)
     status = status_with_releases(source)
-    if call.identity.user != source.owner.user and not all(
+    if user.user != source.owner.user and not all(
         is_visible(each.kind, each.namespace) for each in record.outside_objects(source)
     ):
         status = record.without_error_details(source)
@@ -239,9 +247,9 @@ def _to_json(deps: FeatureDeps, call: Call, source: Source) -> dict[str, Any]:
     return document | {"owner": source.owner.user}
 
 
-def _require_writer(call: Call, namespace: str) -> None:
-    call.require(_permission("create", namespace))
-    call.require(_permission("update", namespace))
+def _require_writer(view: View, user: Identity, namespace: str) -> None:
+    for verb in ("create", "update"):
+        check(user, _permission(verb, namespace), view)
 
 
 def _permission(verb: str, namespace: str) -> Attributes:

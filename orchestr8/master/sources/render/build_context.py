@@ -12,6 +12,7 @@ import posixpath
 import sys
 import tarfile
 import time
+import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -26,16 +27,13 @@ from orchestr8.api.images.names import InvalidImageName
 from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.errors import BadRequest
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderError
-from orchestr8.master.sources.render.tree import Tree
+from orchestr8.master.sources.render.tree import EXECUTABLE, LFS_POINTER, LINK, LINK_BYTES, LINKS_MAX, SUBMODULE, Tree
 from orchestr8.util import text_files
 from orchestr8.util.cpu_budget import CpuBudget
 
 ARCHIVE = "context.tar.gz"
 CONTEXT_BYTES, FILE_BYTES = 512 * limits.MIB, 64 * limits.MIB
 _BATCH_BYTES = 16 * limits.MIB
-_LINK, _SUBMODULE, _EXECUTABLE = "120000", "160000", "100755"
-_LINK_BYTES, _LINKS_MAX = 4_096, 8
-_LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 _IGNORE_IT = "add it to .dockerignore, or deploy a checkout with `orchestr8 deploy DIR`"
 
 
@@ -71,11 +69,13 @@ class ContextResult(msgspec.Struct, frozen=True, kw_only=True):
     remedy: str = ""
 
 
-def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
-    """Raises RenderError, BadRequest and InvalidImageName."""
+def pack_context(request: ContextRequest, archive: Path) -> PackedContext | None:
+    """Return None for a Compose project. Raises RenderError, BadRequest and InvalidImageName."""
     tree, prefix = Tree(request.git, request.repository, request.commit), posixpath.join(request.path, "")
     if not any(each.startswith(prefix) for each in tree.entries):
         raise RenderError(f"{request.path or 'the root'} is not a directory with files", "correct --path, or add it")
+    if not request.dockerfile and any(prefix + each in tree.entries for each in COMPOSE_FILE_NAMES):
+        return None
     dockerfile_path = _find_dockerfile(tree, prefix, request.dockerfile)
     candidates = (f"{start}{each}" for start in (dockerfile_path, prefix) for each in IGNORE_FILE_NAMES)
     ignore_file = next(filter(tree.entries.__contains__, candidates), "")
@@ -93,7 +93,7 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
     # The name makes each archive unique, so that two builds never share a blob on the node.
     with (
         archive.open("wb") as file,
-        gzip.GzipFile(archive.absolute().parent.name, "wb", 1, file) as zipped,
+        gzip.GzipFile(uuid.uuid4().hex, "wb", 1, file) as zipped,
         tarfile.open(fileobj=zipped, mode="w") as tar,
     ):
         for entry, content in _members(tree, paths, prefix):
@@ -116,11 +116,6 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
 
 
 def _find_dockerfile(tree: Tree, prefix: str, chosen: str) -> str:
-    if not chosen and (compose := next((each for each in COMPOSE_FILE_NAMES if prefix + each in tree.entries), "")):
-        raise RenderError(
-            f"{prefix}{compose} is a Compose file, and only a single container can follow a branch",
-            "add --dockerfile Dockerfile to ignore that file, or deploy a checkout with `orchestr8 deploy DIR`",
-        )
     candidates = [posixpath.normpath(prefix + each) for each in ([chosen] if chosen else DOCKERFILE_NAMES)]
     if found := next(filter(tree.entries.__contains__, candidates), ""):
         return found
@@ -130,8 +125,8 @@ def _find_dockerfile(tree: Tree, prefix: str, chosen: str) -> str:
 def _read_text(tree: Tree, name: str) -> str:
     """Read a file, following only symlinks to other files of the commit."""
     path = name
-    for _ in range(_LINKS_MAX):
-        if (entry := tree.entries.get(path)) is None or entry.mode == _SUBMODULE:
+    for _ in range(LINKS_MAX):
+        if (entry := tree.entries.get(path)) is None or entry.mode == SUBMODULE:
             break
         if entry.size > limits.DOCKERFILE_BYTES:
             raise RenderError(f"{name} is larger than {limits.DOCKERFILE_BYTES >> 10} KiB")
@@ -151,9 +146,9 @@ def _check_files(tree: Tree, paths: Sequence[str]) -> None:
         raise RenderError(f"the files exceed the limit of {limit}", "add what the build does not need to .dockerignore")
     for path in paths:
         entry, parts = tree.entries[path], path.split("/")
-        if entry.mode == _SUBMODULE:
+        if entry.mode == SUBMODULE:
             raise RenderError(f"{path} is a submodule, and submodules are not fetched", _IGNORE_IT)
-        if entry.size > (_LINK_BYTES if entry.mode == _LINK else FILE_BYTES):
+        if entry.size > (LINK_BYTES if entry.mode == LINK else FILE_BYTES):
             raise RenderError(f"{path} is too large: the limit of a file is {FILE_BYTES // limits.MIB} MiB", _IGNORE_IT)
         if len(parts) > limits.BUILD_CONTEXT_DEPTH:
             raise RenderError(f"{parts[0]} has over {limits.BUILD_CONTEXT_DEPTH} levels of directories", _IGNORE_IT)
@@ -189,12 +184,12 @@ def _members(tree: Tree, paths: Iterable[str], prefix: str) -> Iterator[tuple[ta
                 directory = tarfile.TarInfo(name)
                 directory.type, directory.mode = tarfile.DIRTYPE, 0o755
                 yield directory, b""
-            if mode == _LINK:
+            if mode == LINK:
                 entry.type, entry.mode, entry.linkname = tarfile.SYMTYPE, 0o777, content.decode(errors="replace")
-            elif content.startswith(_LFS_POINTER):
+            elif content.startswith(LFS_POINTER):
                 raise RenderError(f"{path} is stored in Git LFS, which is not fetched", _IGNORE_IT)
             else:
-                entry.mode, entry.size, entry.mtime = 0o755 if mode == _EXECUTABLE else 0o644, len(content), now
+                entry.mode, entry.size, entry.mtime = 0o755 if mode == EXECUTABLE else 0o644, len(content), now
             yield entry, content
 
 

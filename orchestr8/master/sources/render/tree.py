@@ -12,6 +12,9 @@ from orchestr8.master.sources.render.messages import RenderError
 from orchestr8.util.programs import run_program
 from orchestr8.util.trees import list_tree
 
+LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"
+LINK_BYTES, LINKS_MAX = 4_096, 8
+LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 _CHECKOUT_FILES, _CHECKOUT_BYTES = 20_000, 128 * limits.MIB
 _CHECKOUT_DEPTH = 100  # directories above a file
 _SEPARATE_REPOSITORY = "keep the manifests in a separate repository or branch"

@@ -12,6 +12,8 @@ from orchestr8.applications.objects import DeployOptions, application_objects
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
+from orchestr8.compose.convert import convert
+from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.master.applications import route
 from orchestr8.master.notifications.decide import OPEN_AFTER, next_notice
 from orchestr8.master.notifications.record import NotificationRecord
@@ -46,10 +48,11 @@ class Shop:
             view, parameters.checkout, GitCheckout
         )
 
-    async def deploy(self, location=None, build=None, **application):
+    async def deploy(self, location=None, build=None, compose=None, **application):
         body = {
             "location": {"url": self.leader.repository.url, "everySeconds": 3600, **(location or {})},
             "build": build or {},
+            "compose": compose,
             "release": {"application": {"name": "shop", "image": "", **application}},
         }
         source = await self.api.request("PUT", "/orchestr8/v1/app-releases/default/shop", body)
@@ -170,3 +173,45 @@ async def test_only_a_requested_sync_repeats_the_release_command(shop):
         repeats.append(shop.requested()[1].repeats_command)
         await shop.finish(SUCCEEDED)
     assert repeats == [False, True, False, False]
+
+
+def service_deployment(image):
+    return convert(load_pasted("shop", f"services: {{web: {{image: {image}}}}}", ""), NO_BIND_SOURCES).objects[-1]
+
+
+async def test_project_keeps_its_variables_and_files_for_later_commits(shop):
+    await shop.deploy(compose={"files": ["live.yaml"]}, env={"A": "1", "B": "1"}, envFile={"C": "1"}, host="a.test")
+    await shop.api.request("POST", DEPLOYMENTS, service_deployment("v1"))
+    await shop.finish(SUCCEEDED)
+    await shop.deploy(compose={"profiles": ["jobs"]}, env={"B": "2"})
+    await shop.finish(SUCCEEDED)
+    await shop.push()
+    application, checkout = shop.requested()
+    assert (application.env, application.env_file, application.host) == ({"A": "1", "B": "2"}, {"C": "1"}, "")
+    assert (checkout.compose.files, checkout.compose.profiles) == (("live.yaml",), ("jobs",))
+    with pytest.raises(AssertionError, match="--replicas does not apply to a Compose file"):
+        await shop.deploy(replicas=2)
+    with pytest.raises(AssertionError, match="cannot become a single container"):
+        await shop.deploy(build={"dockerfile": "Dockerfile"})
+
+
+async def test_source_notices_that_its_project_was_changed_or_deleted(shop):
+    async def is_overridden():
+        return (await shop.api.request("GET", SOURCES))["items"][0]["application"]["isOverridden"]
+
+    await shop.deploy()
+    await shop.api.request("POST", DEPLOYMENTS, service_deployment("v2"))
+    await shop.finish(SUCCEEDED)
+    assert not await is_overridden()
+    await shop.api.request("PUT", f"{DEPLOYMENTS}/web", service_deployment("v1"))
+    assert await is_overridden()
+    await shop.api.request("DELETE", f"{DEPLOYMENTS}/web")
+    await shop.push()
+    assert len(shop.releases) == 1 and "project shop was deleted" in shop.leader.problems()[0].cause
+
+
+async def test_container_does_not_become_a_project(shop):
+    await shop.deploy()
+    await shop.finish(SUCCEEDED)
+    with pytest.raises(AssertionError, match="cannot become a Compose project"):
+        await shop.deploy(compose={"files": ["compose.yaml"]})

@@ -77,7 +77,6 @@ async def test_link_to_a_file_of_the_host_is_not_read(repository, tmp_path, name
     [
         ({"Dockerfile": None}, "", "Dockerfile does not exist"),
         ({}, "web", "web is not a directory"),
-        ({"compose.yaml": b""}, "", "only a single container can follow a branch"),
         ({"video": b"version https://git-lfs.github.com/spec/v1\n"}, "", "video is stored in Git LFS"),
         ({"Dockerfile": b"FROM scratch\nCOPY missing /\n"}, "", "missing"),
     ],

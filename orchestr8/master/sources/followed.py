@@ -1,0 +1,48 @@
+"""Find the objects of an application that follows a branch, which is a single container or a Compose project. Pure."""
+
+from __future__ import annotations
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.compose.objects import PROJECT_LABEL, object_name
+from orchestr8.errors import BadRequest
+from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.store.view import View
+
+
+def is_project(view: View, namespace: str, name: str) -> bool:
+    return bool(ApplicationMembers(view, namespace, name).project)
+
+
+def is_deployed(view: View, namespace: str, name: str) -> bool:
+    return view.get(Deployment, namespace, name) is not None or is_project(view, namespace, name)
+
+
+def check_same_kind(view: View, namespace: str, name: str, *, to_project: bool) -> None:
+    """Raise BadRequest if a commit would start a second set of workloads, without the data of the first."""
+    if to_project and ApplicationMembers(view, namespace, name).deployment is not None:
+        raise BadRequest(
+            f"{name} is a single container, and cannot become a Compose project: deploy the URL with "
+            "--dockerfile Dockerfile to ignore the Compose file, or with another --name"
+        )
+    if not to_project and is_project(view, namespace, name):
+        raise BadRequest(
+            f"{name} is a Compose project, and cannot become a single container: keep its Compose file, "
+            "or deploy the URL with another --name"
+        )
+
+
+def project_images(view: View, namespace: str, name: str) -> set[str]:
+    members = ApplicationMembers(view, namespace, name)
+    workloads = members.workloads if members.project else ()
+    return {container.image or "" for each in workloads for container in each.spec.template.spec.containers}
+
+
+def served_hosts(view: View, namespace: str, name: str) -> list[str]:
+    project = ApplicationMembers(view, namespace, name).project
+    ingress = view.get(Ingress, namespace, object_name(project, "ingress") if project else name)
+    if ingress is None or ingress.metadata.labels.get(PROJECT_LABEL, "") != project:
+        return []
+    return ingress_hosts(codec.to_builtins(ingress))

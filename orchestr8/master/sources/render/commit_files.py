@@ -1,0 +1,80 @@
+"""Show a commit to the Compose loader as a directory. It exists only in memory, so no path reaches the host's files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from orchestr8.compose.files import Options, ProjectFiles, Scope
+from orchestr8.compose.project import COPY_BYTES, COPY_FILES, LocalFile
+from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
+from orchestr8.master.sources.render.tree import LFS_POINTER, LINK, LINK_BYTES, LINKS_MAX, SUBMODULE, Tree
+from orchestr8.util import text_files
+
+ROOT, _HOME = Path("/<repository>"), Path("/<home>")
+
+
+def with_relative_paths(message: str) -> str:
+    return message.replace(f"{ROOT}/", "").replace(str(ROOT), ".").replace(str(_HOME), "~")
+
+
+class CommitFiles(ProjectFiles):
+    """The project in a ``directory`` of the commit, whose files appear below ROOT. Raises ManifestError."""
+
+    def __init__(self, tree: Tree, directory: str, options: Options) -> None:
+        self._tree = tree
+        super().__init__(options, Scope(ROOT / directory, options.environ, _HOME))
+
+    def resolve(self, path: Path) -> str:
+        """Follow symlinks, and return the path within the commit, which need not exist."""
+        outside = ManifestError(str(path), "the path leads out of the repository")
+        if not path.is_relative_to(ROOT):
+            raise outside
+        resolved, remaining, links = list[str](), list(path.relative_to(ROOT).parts), 0
+        while remaining:
+            if (part := remaining.pop(0)).startswith("/") or (part == ".." and not resolved):
+                raise outside
+            resolved = resolved[:-1] if part == ".." else [*resolved, part]
+            entry = self._tree.entries.get(name := "/".join(resolved))
+            if entry is not None and entry.mode == SUBMODULE:
+                raise ManifestError(str(path), f"{name} is a submodule, and submodules are not fetched")
+            if entry is not None and entry.mode == LINK:
+                if (links := links + 1) > LINKS_MAX or entry.size > LINK_BYTES:
+                    raise ManifestError(str(path), "too many levels of symlinks")
+                resolved.pop()
+                remaining[:0] = Path(self._tree.read([name])[name].decode(errors="replace")).parts
+        return "/".join(resolved)
+
+    def exists(self, path: Path) -> bool:
+        return self.resolve(path) in self._tree.entries
+
+    def search_directories(self, start: Path) -> tuple[Path, ...]:
+        return (start,)
+
+    def read_text(self, path: Path) -> str:
+        try:
+            return text_files.decode(self.read_bytes(path, FILE_BYTES))
+        except ValueError as error:
+            raise ManifestError(str(path), str(error)) from error
+
+    def read_bytes(self, path: Path, max_bytes: int) -> bytes:
+        return self._read(path, [""], max_bytes)[""].content
+
+    def read_mounted(self, source: str) -> dict[str, LocalFile]:
+        """Return a file or the files of a directory, as ``read_local`` does."""
+        prefix = f"{self.resolve(Path(source))}/".lstrip("/")
+        names = [each.removeprefix(prefix) for each in self._tree.entries if each.startswith(prefix)]
+        if len(names) > COPY_FILES:
+            raise ManifestError(source, f"a mounted directory can have {COPY_FILES} files: copy it into the image")
+        return self._read(Path(source), names or [""], COPY_BYTES)
+
+    def _read(self, base: Path, names: list[str], max_bytes: int) -> dict[str, LocalFile]:
+        paths, entries = {name: self.resolve(base / name) for name in names}, self._tree.entries
+        for name in (name for name, path in paths.items() if path not in entries):
+            advice = "commit it, or use a named volume for data and `environment` with --env-file for variables"
+            raise ManifestError(str(base / name), f"the commit has no such file: {advice}")
+        if sum(entries[each].size for each in paths.values()) > max_bytes:
+            raise ManifestError(str(base), f"the size exceeds the limit of {max_bytes >> 10} KiB")
+        contents = self._tree.read(list(paths.values()))
+        for path in (path for path, content in contents.items() if content.startswith(LFS_POINTER)):
+            raise ManifestError(path, "the file is stored in Git LFS, which is not fetched")
+        return {name: LocalFile(contents[path], int(entries[path].mode, 8) & 0o777) for name, path in paths.items()}
