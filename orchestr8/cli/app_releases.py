@@ -16,6 +16,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
+from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
 from orchestr8.util.programs import run_program
@@ -72,13 +73,15 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
             ]
     if not kind or (resource := cluster.find(kind)).plural == PLURAL:
         return [name]
-    if resource.kind != "Deployment":
-        raise BadRequest(f"only a Deployment has releases. To roll {what} back: orchestr8 rollout undo {what}")
+    if resource.kind != "Deployment" and not resource.is_application:
+        raise BadRequest(
+            f"only an application or a Deployment has releases. To roll {what} back: orchestr8 rollout undo {what}"
+        )
     if releases := _unfinished_releases(cluster, cluster.namespace, name):
         return [each["metadata"]["name"] for each in releases]
     if or_last and (releases := _releases(cluster, cluster.namespace, name)):
         return [max(releases, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
-    cluster.get(ResourceRef(resource, name))
+    SelectionOptions().objects(cluster, [what])  # raises an error if the object is missing
     hint = f"to list its revisions: orchestr8 rollout history {what} -n {cluster.namespace}"
     raise Failure(f"no release of {what} is running", hint, NOT_FOUND)
 
@@ -96,8 +99,8 @@ def _releases(cluster: Cluster, namespace: str, deployment: str) -> list[Documen
         operations = cluster.api.get(f"/apis/{API_VERSION}/namespaces/{quote(namespace)}/{PLURAL}")["items"]
     except NotFound:  # no leader has defined the kind yet
         return []
-    wanted = (RELEASE, f"deployment/{deployment}")
-    return [each for each in operations if (each["spec"]["type"], each["spec"]["target"]) == wanted]
+    wanted = {(RELEASE, f"{kind}/{deployment}") for kind in ("deployment", "application")}
+    return [each for each in operations if (each["spec"]["type"], each["spec"]["target"]) in wanted]
 
 
 def _unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:

@@ -59,13 +59,13 @@ def prompt_for_revision(item: ResourceRef, rows: list[Row]) -> int:
     offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
     if not offered:
         raise NotFound(f"{item.text} has no earlier revision")
-    if not _has_terminal():
+    if not has_terminal():
         command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
         raise Failure("nothing was changed because no revision was specified", command, exit_code=2)
     return int(click.prompt("\nRevision", type=click.Choice(offered), default=offered[0], show_choices=False))
 
 
-def _has_terminal() -> bool:
+def has_terminal() -> bool:
     return sys.stdin.isatty()
 
 

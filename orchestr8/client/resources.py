@@ -37,6 +37,11 @@ class Resource:
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
+    def is_application(self) -> bool:
+        """Return whether this is orchestr8's Application. Argo CD has a kind with the same names."""
+        return (self.group, self.plural) == ("ops.orchestr8.io", "applications")
+
+    @property
     def full_name(self) -> str:
         """Return the name used by `-o name` and in result lines, such as ``deployment.apps``."""
         name = self.singular or self.kind.lower()
@@ -63,13 +68,13 @@ def with_query(path: str, query: dict[str, Any]) -> str:
 class Catalogue:
     """All resources of one cluster, indexed by each of their names.
 
-    If several groups use a name, the core group wins. If several versions use it, the first wins.
+    If several groups use a name, the core group or our Application wins. If several versions use it, the first wins.
     """
 
     def __init__(self, resources: Iterable[Resource]) -> None:
         self.resources = tuple(sorted(resources, key=lambda resource: resource.group != ""))
         self._by_name: dict[str, Resource] = {}
-        for resource in self.resources:
+        for resource in sorted(self.resources, key=lambda resource: not resource.is_application):
             names = [resource.plural, resource.singular, resource.kind.lower(), *resource.short_names]
             for name in filter(None, names):
                 self._by_name.setdefault(name, resource)

@@ -8,6 +8,7 @@ from orchestr8.applications.followers import FOLLOWS, derived_template, omitted_
 from orchestr8.applications.objects import Document
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
+from orchestr8.cli.objects.applications import main_workload
 from orchestr8.errors import BadRequest
 
 from_option = click.option("--from", "source", metavar="deploy/NAME", help="Use this Deployment's image and variables.")
@@ -20,9 +21,10 @@ def read_source(cluster: Cluster, source: str | None, *, has_image: bool) -> Doc
     if source is None:
         return None
     kind, _, name = source.rpartition("/")
-    if not name or (resource := cluster.find(kind or "deployments")).kind != "Deployment":
-        raise BadRequest("--from must have the form deploy/NAME")
-    return cluster.get(ResourceRef(resource, name))
+    item = main_workload(cluster, ResourceRef(cluster.find(kind or "deployments"), name)) if name else None
+    if item is None or item.resource.kind != "Deployment":
+        raise BadRequest("--from must have the form deploy/NAME or app/NAME")
+    return cluster.get(item)
 
 
 def template_from(deployment: Document, name: str) -> Document:

@@ -20,7 +20,7 @@ from orchestr8.util.terminal_text import sanitized
 
 DRAINS_PATH = "/orchestr8/v1/drains"
 DRAIN_RECONNECT_SECONDS = 900.0  # the only master may be rebooting
-_what = click.argument("what", metavar="OPERATION | deploy/NAME | node/NAME", shell_complete=complete_names(PLURAL))
+_what = click.argument("what", metavar="OPERATION | app/NAME | node/NAME", shell_complete=complete_names(PLURAL))
 
 
 @click.command()
@@ -30,7 +30,7 @@ def follow(cluster: Cluster, what: str) -> None:
     """Wait for an operation, or show its result.
 
     An operation is a release, drain, clone, database upgrade, backup, restore, move or rollback, and
-    `orchestr8 get operations -A` lists them. deploy/NAME selects a Deployment's releases, and node/NAME a node's
+    `orchestr8 get operations -A` lists them. app/NAME or deploy/NAME selects its releases, and node/NAME a node's
     drains. If the operation fails, so does this command.
     """
     namespace, names = _resolve(cluster, what, or_last=True)
@@ -47,7 +47,7 @@ def follow(cluster: Cluster, what: str) -> None:
 def cancel(cluster: Cluster, what: str) -> None:
     """Cancel an operation, and wait until it is undone.
 
-    `orchestr8 get operations -A` lists the names. deploy/NAME selects a Deployment's running and waiting releases,
+    `orchestr8 get operations -A` lists the names. app/NAME or deploy/NAME selects its running and waiting releases,
     and node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command
     then fails.
     """

@@ -91,6 +91,10 @@ def find_pods(cluster: Cluster, what: str) -> tuple[list[Pod], dict[str, Any]]:
     """Return the named pod or the pods that the named object selects, and the named object."""
     kind, _, name = what.rpartition("/")
     item = ResourceRef(cluster.find(kind or "pods"), name)
+    if item.resource.is_application:
+        from orchestr8.cli.objects.applications import main_workload  # imported late: it loads the API's models
+
+        item = main_workload(cluster, item)
     document = cluster.get(item)
     if item.resource.kind == "Pod":
         return [document], document

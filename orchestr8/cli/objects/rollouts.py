@@ -119,7 +119,11 @@ def revisions_of(cluster: Cluster, workload: Document) -> dict[int, Revision]:
 
 
 def rollback_target(cluster: Cluster, item: ResourceRef, workload: Document, number: int) -> Revision:
-    """Return the revision with this number; 0 means the last one that was not undone. Raises NotFound or Conflict."""
+    """Return the revision with this number; 0 means the last one that was not undone. Raises NotFound or Conflict.
+
+    For an application, 0 also skips the revisions that never served.
+    """
+    from orchestr8.applications.objects import APPLICATION_LABEL  # imported late: it loads the API's models
 
     def is_missing(claim: str) -> bool:
         try:
@@ -134,9 +138,22 @@ def rollback_target(cluster: Cluster, item: ResourceRef, workload: Document, num
     earlier = [each.number for each in revisions.values() if not each.is_current and not each.outcome]
     if not number and not earlier:
         raise NotFound(f"{item.text} has no earlier revision" + (" that was released" if len(revisions) > 1 else ""))
+    is_application = {APPLICATION_LABEL, PROJECT_LABEL} & (workload["metadata"].get("labels") or {}).keys()
+    if is_application and not number and not revisions[max(earlier)].has_served:
+        earlier = [*{*earlier} - _never_served(cluster, item)]
+        if not earlier:
+            raise NotFound(f"no earlier revision of {item.text} has served: to use one anyway, add --to-revision N")
     revision = revision_by_number(item.text, revisions, number or max(earlier))
     check_claims(workload, revision, is_missing)
     return revision
+
+
+def _never_served(cluster: Cluster, item: ResourceRef) -> set[int]:
+    try:
+        path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
+        return set(cluster.api.get(path).get("neverServed", ()))
+    except (NotFound, Forbidden):  # older masters lack this endpoint
+        return set()
 
 
 def warn_of_overwritten_files(cluster: Cluster, workload: Document, number: int) -> None:

@@ -10,7 +10,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, F, ResourceRef
 from orchestr8.cli.objects import files
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, NotFound
 
 Document = dict[str, Any]
 
@@ -32,7 +32,18 @@ class SelectionOptions(NamedTuple):
 
         With ``kind_is_all``, a kind alone selects all objects of that kind.
         """
-        return [(item, document or cluster.get(item)) for item, document in self._selected(cluster, words, kind_is_all)]
+        selected = self._selected(cluster, words, kind_is_all)
+        return [(item, document or _read(cluster, item)) for item, document in selected]
+
+    def workloads(self, cluster: Cluster, words: Sequence[str]) -> list[tuple[ResourceRef, Document]]:
+        """Like ``objects``, but replace each application with its main workload."""
+        selected = self.objects(cluster, words)
+        for index, (item, _) in enumerate(selected):
+            if item.resource.is_application:
+                from orchestr8.cli.objects.applications import main_workload
+
+                selected[index] = (main := main_workload(cluster, item)), cluster.get(main)
+        return selected
 
     def items(self, cluster: Cluster, words: Sequence[str], *, kind_is_all: bool = False) -> list[ResourceRef]:
         """Return references to the selected objects. Named objects are included even if they do not exist."""
@@ -78,6 +89,17 @@ def refs_in_files(cluster: Cluster, sources: Sequence[str], *, recursive: bool =
 
     placed = [files.place(cluster, manifest) for manifest in manifests.read(sources, recursive=recursive)]
     return [ResourceRef(each.item.resource, each.item.name, each.namespace) for each in placed]
+
+
+def _read(cluster: Cluster, item: ResourceRef) -> Document:
+    try:
+        return cluster.get(item)
+    except NotFound as error:
+        if not item.resource.is_application:
+            raise
+        from orchestr8.cli.objects.applications import not_found  # imported late: it loads the API's models
+
+        raise not_found(cluster, item, error) from error
 
 
 def _in_namespace(cluster: Cluster, item: ResourceRef) -> ResourceRef:

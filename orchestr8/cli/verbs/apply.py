@@ -64,7 +64,7 @@ To get a first manifest, run `orchestr8 example > web.yaml`.
     help="Validate the objects on the server without changing anything.",
 )
 @files.ignore_apply_flags
-@click.option("--wait", is_flag=True, help="Wait for rollouts to finish, pods to be ready and Jobs to complete.")
+@click.option("--wait", is_flag=True, help="Wait for releases, rollouts and Jobs to finish, and pods to be ready.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_cluster
 def apply(
@@ -144,10 +144,13 @@ def wait_until_served(cluster: Cluster, manifest: Manifest) -> None:
 def _wait_for_workloads(
     cluster: Cluster, applied: list[tuple[ResourceRef, dict[str, Any]]], wait_seconds: float
 ) -> None:
-    from orchestr8.cli.verbs.rollout import wait_rolled_out
+    from orchestr8.cli.objects.rollout_waits import wait_for_application, wait_rolled_out
 
     for item, result in applied:
-        if item.resource.kind in (*rollouts.KINDS, "Job", "Pod"):
+        if item.resource.is_application:
+            placed = item._replace(namespace=result["metadata"]["namespace"])
+            wait_for_application(cluster, placed, result["metadata"]["generation"], wait_seconds)
+        elif item.resource.kind in (*rollouts.KINDS, "Job", "Pod"):
             wait_rolled_out(cluster, item, result["metadata"]["namespace"], wait_seconds)
 
 

@@ -27,7 +27,7 @@ else:  # Debian 12's Python 3.11 has no extraction filters
 _MAX_STDERR_BYTES = 4096
 _OUTPUT_BYTES = 4 * 1024 * 1024  # limit on output that was received but not yet read
 _CHUNK_BYTES = 32 * 1024
-_WORKLOADS = ("deploy", "deployment", "sts", "statefulset", "ds", "daemonset", "job", "svc", "service")
+_WORKLOADS = ("app", "deploy", "deployment", "sts", "statefulset", "ds", "daemonset", "job", "svc", "service")
 
 
 @click.command(

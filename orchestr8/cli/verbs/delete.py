@@ -22,6 +22,7 @@ _CASCADE = {"background": "Background", "foreground": "Foreground", "orphan": "O
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 delete app shop                     # Delete an application, but keep its data
   orchestr8 delete pod web-7d9f                 # Delete a pod; its ReplicaSet creates a new one
   orchestr8 delete deploy/web svc/web           # Delete objects of several kinds
   orchestr8 delete -f web.yaml                  # Delete the objects in a file
@@ -71,7 +72,7 @@ def delete(
         try:
             response = sender.send(cluster, "DELETE", cluster.path(item), body)
         except NotFound as error:  # continue, as kubectl does, so that an interrupted deletion can be repeated
-            missing.append(error)
+            missing.append((item, error))
             continue
         sender.show(item, response, "deleted")
         cluster.applied.append(item)
@@ -81,9 +82,11 @@ def delete(
     if wait and not sender.is_dry:
         wait_for_deletion(cluster, deleted, deadline)
     if missing and not ignore_not_found:
-        for each in missing[:-1]:
+        from orchestr8.cli.objects.applications import not_found  # imported late: it loads the API's models
+
+        for _, each in missing[:-1]:
             failure(each, api_hints=False).show()
-        raise missing[-1]
+        raise not_found(cluster, *missing[-1])
 
 
 def _delete_options(cascade: str, grace_period: int | None, now: bool, force: bool) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The `describe` command, which shows objects with their status and events.
 
-All kinds share one layout: the API's fields, without those that only programs read. Some kinds also get a one-line
-summary of their state.
+All kinds but Application share one layout: the API's fields, without those that only programs read. Some kinds also get
+a one-line summary of their state.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ Object = dict[str, Any]
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 describe app shop
   orchestr8 describe pod web-7d9f
   orchestr8 describe deploy/web svc/web
   orchestr8 describe node w1
@@ -67,13 +68,21 @@ def describe(cluster: Cluster, what: tuple[str, ...], show_events: bool, selecti
         if number:
             click.echo("\n")
         events = _events(cluster, item, document) if show_events else None
-        click.echo(sanitized("\n".join(text(document, events, now))))
+        describe_lines = _application_text if item.resource.is_application else text
+        click.echo(sanitized("\n".join(describe_lines(document, events, now))))
         if item.resource.kind == "Node":
             click.echo("\n".join(_node_pod_lines(cluster, item.name)))
 
 
-def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Iterator[str]:
-    """Yield the lines that describe one object."""
+def _application_text(document: Object, events: list[Object] | None, now: dt.datetime) -> Iterator[str]:
+    from orchestr8.cli.display.application import application_lines
+
+    yield from _heading(document, now)
+    yield from application_lines(document)
+    yield from _event_lines(events, now) if events else ()
+
+
+def _heading(document: Object, now: dt.datetime) -> Iterator[str]:
     metadata = document["metadata"]
     yield f"Name:       {metadata['name']}"
     if metadata.get("namespace"):
@@ -82,6 +91,12 @@ def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Ite
     created = metadata.get("creationTimestamp")
     if created:
         yield f"Age:        {_age(created, now)} (since {created})"
+
+
+def text(document: Object, events: list[Object] | None, now: dt.datetime) -> Iterator[str]:
+    """Yield the lines that describe one object."""
+    metadata = document["metadata"]
+    yield from _heading(document, now)
     summary = _SUMMARIES.get(document.get("kind", ""))
     if summary is not None:
         yield f"State:      {summary(document)}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import os
+import re
 import stat
 import sys
 from collections.abc import Iterator
@@ -14,9 +15,11 @@ import click
 
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import LOCAL_CLASS
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.application_export import application_objects
+from orchestr8.cli.objects.applications import APPLICATIONS, read_application
 from orchestr8.cli.options import defaults_to_all_namespaces
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
@@ -37,32 +40,47 @@ _BUILT_IN_CLASSES = {"storageClassName": LOCAL_CLASS, "ingressClassName": "orche
 Examples:
   orchestr8 export cluster.yaml                    # Export everything
   orchestr8 export cluster.yaml --for-kubernetes   # Export for use with Kubernetes
+  orchestr8 export app/shop shop.yaml              # Export one application
   orchestr8 export shop.yaml -n shop --no-secrets  # Export one namespace, safe for Git
 
 Load the file with `orchestr8 import`, or with `kubectl apply -f` if you used --for-kubernetes.
 """
 )
-@click.argument("file", metavar="FILE")
+@click.argument("file", metavar="FILE | app/NAME")
+@click.argument("app_file", required=False, metavar="[FILE]")
 @click.option("--no-secrets", is_flag=True, help="Omit Secrets.")
 @click.option(
     "--for-kubernetes", is_flag=True, help="Omit the cluster settings and the names of orchestr8's built-in classes."
 )
 @with_cluster
-def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) -> None:
+def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, for_kubernetes: bool) -> None:
     """Export all user-created objects to one manifest file.
 
     Objects are written in the order in which they can be applied. Use - as FILE for standard output. Objects created by
     controllers, volume data and loaded images are not exported. Secrets are exported unencrypted.
+
+    With app/NAME, export that application, its databases and the objects that they use, by default to standard output.
     """
+    app = None
+    if named := re.fullmatch(r"app(?:lication)?s?/([a-z0-9-]+)", file):
+        app, file = read_application(cluster, ResourceRef(APPLICATIONS, named[1])), app_file or "-"
+    elif app_file is not None:
+        raise click.UsageError("specify either FILE, or app/NAME and FILE")
     if file != "-" and Path(file).exists() and not Path(file).is_file():
         raise Failure(f"{file} is not a regular file", "specify a file, or - for standard output", 2)
     manifests = []
-    for document in _documents(cluster, no_secrets):
+    for document in _documents(cluster, app.namespace if app else cluster.explicit_namespace, no_secrets):
         if (manifest := _manifest(document, for_kubernetes)) is not None:
             manifests.append(manifest)
         elif (name := document["metadata"]["name"]).startswith(SOURCE_PREFIX):
             source = name.removeprefix(SOURCE_PREFIX).replace(".", "/")
             output.print_warnings([f"skipped Git source {source}, which uses one user's permissions; add it again"])
+    if app is not None:
+        manifests = application_objects(app, manifests)
+        if app.spec.source.git:
+            output.print_warnings(
+                ["the export does not follow the branch: run `orchestr8 deploy URL` after the import"]
+            )
     manifests.sort(key=_sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")
@@ -80,9 +98,9 @@ def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) 
         output.print_warnings([f"the export contains {count} but no volume data: use `orchestr8 volume backup`"])
 
 
-def _documents(cluster: Cluster, no_secrets: bool) -> Iterator[Document]:
+def _documents(cluster: Cluster, namespace: str | None, no_secrets: bool) -> Iterator[Document]:
     """Yield the objects of every kind that users create, each in its preferred version."""
-    namespace, resources = cluster.explicit_namespace, dict[tuple[str, str], Resource]()
+    resources = dict[tuple[str, str], Resource]()
     for resource in cluster.catalogue(fresh=True).resources:
         kind = portable.built_in_kind({"apiVersion": resource.api_version, "kind": resource.kind})
         is_wanted = kind not in portable.RECORD_KINDS and not (no_secrets and kind == "Secret")

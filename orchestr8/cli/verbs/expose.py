@@ -15,12 +15,14 @@ from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.site import wait_for_sites
 from orchestr8.cli.deployment.writing import read_objects, write_objects
 from orchestr8.cli.display.output import print_warnings
+from orchestr8.cli.objects.applications import LiveApplication
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
 from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
 from orchestr8.cli.objects.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.options import parse_map
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.compose.objects import object_name
 from orchestr8.errors import BadRequest, Conflict
 
 Document = dict[str, Any]
@@ -87,12 +89,27 @@ def expose(
     selected = selection.objects(cluster, what)
     if len(selected) != 1:
         raise BadRequest("specify exactly one object to expose")
-    if any(hosts := parse_hosts(host, redirect)):
+    (item, target), hosts = selected[0], parse_hosts(host, redirect)
+    if item.resource.is_application:
+        target = _application_target(cluster, LiveApplication.parse(target), has_hosts=any(hosts))
+    if any(hosts):
         added = hosts._replace(main="", added=tuple(filter(None, (hosts.main, *hosts.added))))
-        _expose_hosts(cluster, sender, selected[0][1], added, duration_seconds(timeout), overrides, options)
+        _expose_hosts(cluster, sender, target, added, duration_seconds(timeout), overrides, options)
         return
-    service = service_for(selected[0][1], **options)
+    service = service_for(target, **options)
     create_object(cluster, sender, with_overrides(service, overrides), "exposed", is_applied=save_config)
+
+
+def _application_target(cluster: Cluster, app: LiveApplication, *, has_hosts: bool) -> Document:
+    """Return the main workload. The host names of a Compose project lead to a Service of their own instead."""
+    if not has_hosts or app.spec.source.compose is None:
+        return cluster.get(app.main_workload(cluster))
+    cluster.namespace = app.namespace
+    if found := read_objects(cluster, {"Service": object_name(app.given_name, "ingress")}):
+        return found["Service"]
+    raise BadRequest(
+        f"app/{app.name} has no host name yet: give a Compose project its first with `orchestr8 deploy --host`"
+    )
 
 
 def _expose_hosts(

@@ -31,6 +31,7 @@ _SCALE = {unit: 1000**power for power, unit in enumerate(("n", "u", "m", "", "k"
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 get apps -A                # List applications, with URL, version and health
   orchestr8 get pods                   # List pods in the current namespace
   orchestr8 get pods -A -o wide        # List pods in all namespaces, with node and IP
   orchestr8 get deploy,svc -l app=web  # List several kinds by label
@@ -129,9 +130,8 @@ class ListQuery:
             except NotFound as error:
                 if self.ignore_not_found:
                     return
-                raise Failure(
-                    error.message, f"list the existing objects: orchestr8 get {item.resource.plural} -A", NOT_FOUND
-                ) from error
+                listing = f"list the existing objects: orchestr8 get {item.resource.plural} -A"
+                raise Failure(error.message, _hint_at_applications(cluster, item) or listing, NOT_FOUND) from error
             yield page
             token = (page.get("metadata") or {}).get("continue") or ""
             if item.name or not token:
@@ -157,6 +157,16 @@ def _show_tables(cluster: Cluster, items: list[ResourceRef], query: ListQuery) -
     if not tables_shown and not query.ignore_not_found:
         everywhere = query.all_namespaces or not all(item.resource.namespaced for item in items)
         click.echo("No resources found" + ("" if everywhere else f" in {cluster.namespace} namespace."), err=True)
+        if items and not everywhere and (hint := _hint_at_applications(cluster, items[0])):
+            click.echo(hint, err=True)
+
+
+def _hint_at_applications(cluster: Cluster, item: ResourceRef) -> str:
+    if not item.resource.is_application:
+        return ""
+    from orchestr8.cli.objects.applications import hint_at_namespaces  # imported late: it loads the API's models
+
+    return hint_at_namespaces(cluster, item.name)
 
 
 class ResourceTable:

@@ -11,6 +11,7 @@ from orchestr8.cli.cluster import Cluster, F, ResourceRef, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.applications import hint_at_namespaces
 from orchestr8.cli.objects.history import (
     Document,
     local_time,
@@ -78,6 +79,7 @@ def history(cluster: Cluster, what: tuple[str, ...], deleted: bool, revision: in
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 timeline app/shop       # Show an application, its workloads and their pods
   orchestr8 timeline deploy/web     # Show a Deployment and its pods
   orchestr8 timeline node/w1        # Show a node and its pods
   orchestr8 timeline -n shop        # Show a whole namespace
@@ -126,6 +128,8 @@ def _fetch_entries(
     if not entries:
         about = f"for {item.text} " if item is not None else f"in namespace {namespace} " if namespace else ""
         echo(f"No entries {about}in the last {page['keptDays']} days.", err=True)
+        if item is not None and item.resource.is_application and (hint := hint_at_namespaces(cluster, item.name)):
+            echo(hint, err=True)
     return entries
 
 

@@ -11,7 +11,7 @@ import click
 
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
-from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_cluster, with_stale_option
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, split_lines, with_cluster, with_stale_option
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.objects.merged_logs import open_merged, print_merged
@@ -32,6 +32,7 @@ Examples:
   orchestr8 logs web-7d9f                     # Print a pod's log
   orchestr8 logs web-7d9f -f --tail 20        # Print the last 20 lines and follow
   orchestr8 logs web-7d9f -c init --previous  # Print the log from before the last restart
+  orchestr8 logs app/shop                     # Print the logs of an application or Compose project
   orchestr8 logs deploy/web -f                # Follow all pods of a Deployment, including new ones
   orchestr8 logs deploy/web --grep timeout    # Search the logs on the nodes
   orchestr8 logs deploy/web --level warn      # Print only warnings and errors
@@ -120,6 +121,7 @@ def logs(
     has_several_sources = len(sources) > 1 or (options["follow"] and "pod" not in choice)
     if search or not pods or (has_several_sources and not options["limit_bytes"]):
         request = {**query, **search, **choice, "container": container or of, "allContainers": all_containers}
+        request["stay"] = options["follow"] and "selector" in choice and _is_application(cluster, what or "")
         marked = prefix or len(sources) > 1 or (options["deleted"] and "pod" not in choice)
         if (
             failed := _print_merged_stream(cluster, request, query, None if search or not pods else sources, marked)
@@ -134,6 +136,10 @@ def logs(
     if len(named) > most:
         raise BadRequest(f"{len(named)} containers match, but the limit is {most}: narrow the selection with -l or -c")
     print_all(cluster, named, query, ignore_errors=ignore_errors)
+
+
+def _is_application(cluster: Cluster, what: str) -> bool:
+    return cluster.find(what.rpartition("/")[0] or "pods").is_application
 
 
 def _are_starting(pods: list[Pod]) -> bool:
@@ -162,7 +168,14 @@ def _select_pods(
         pods = list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=selector))
     else:
         given, _, name = what.rpartition("/")
-        kind = cluster.find(given or "pods").kind
+        resource = cluster.find(given or "pods")
+        if resource.is_application:
+            from orchestr8.cli.objects.applications import read_application  # imported late: it loads the API's models
+
+            app = read_application(cluster, ResourceRef(resource, name))
+            main = None if app.project_selector else app.main_workload(cluster).text
+            return _select_pods(cluster, main, app.project_selector, deleted=deleted)
+        kind = resource.kind
         if kind == "CronJob" or (kind == "Pod" and deleted):
             return {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}, None
         pods, named = find_pods(cluster, what)

@@ -15,6 +15,7 @@ from orchestr8.cli.verbs.rollout import to_point_option, undo_rollouts, with_dat
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 rollback app/shop                    # In a Compose project, undo the last release of all services
   orchestr8 rollback deploy/web                  # Same as: rollout undo deploy/web --interactive
   orchestr8 rollback deploy/web --to-revision 3  # Same as: rollout undo deploy/web --to-revision 3
   orchestr8 rollback deploy/web --with-data      # Restore the previous image and the data from before the change

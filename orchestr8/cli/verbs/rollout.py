@@ -3,38 +3,36 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import click
 
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
-from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.cli import revision_picker
 from orchestr8.cli.app_releases import check_no_release
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects import operations
+from orchestr8.cli.objects.applications import all_workloads, main_workload
+from orchestr8.cli.objects.project_rollback import check_other_services, project_among, roll_back_project
+from orchestr8.cli.objects.rollout_waits import wait_for_application, wait_for_followers, wait_rolled_out
 from orchestr8.cli.objects.rollouts import (
     KINDS,
-    PodProblemFinder,
     revisions_of,
     rollback_target,
     rollout_progress,
     warn_of_overwritten_files,
-    with_problem,
 )
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.restore_points import print_restore_points
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.rollback import roll_back_with_data
-from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.errors import BadRequest, NotFound
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
-_POLL_SECONDS = 0.2
 with_data_option = click.option(
     "--with-data",
     is_flag=True,
@@ -74,10 +72,13 @@ def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions,
     """Wait until a rollout is complete."""
     wait_seconds = duration_seconds(timeout)
     for item in selected_workloads(cluster, what, selection):
-        if watch:
-            wait_rolled_out(cluster, item, item.namespace, wait_seconds)
+        if not watch:
+            for each in all_workloads(cluster, [item]):
+                echo(rollout_progress(cluster.get(each))[1])
+        elif item.resource.is_application:
+            wait_for_application(cluster, item, 0, wait_seconds)
         else:
-            echo(rollout_progress(cluster.get(item))[1])
+            wait_rolled_out(cluster, item, item.namespace, wait_seconds)
 
 
 @rollout.command()
@@ -90,7 +91,13 @@ def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions
 
     A restore point is a snapshot of the namespace's disk volumes, with the images that ran when it was taken.
     """
-    for item in selected_workloads(cluster, what, selection):
+    selected = selected_workloads(cluster, what, selection)
+    items = (
+        all_workloads(cluster, selected) if revision is None else [main_workload(cluster, each) for each in selected]
+    )
+    for item in items:
+        if len(items) > len(selected):
+            echo(item.text if item is items[0] else f"\n{item.text}")
         revisions = revisions_of(cluster, cluster.get(item))
         if revision is not None:
             output.show_yaml(revision_by_number(item.text, revisions, revision).template)
@@ -205,8 +212,15 @@ def undo_rollouts(
     if (interactive or with_data) and len(items) != 1:
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
     for item in () if dry_run else items:
-        if item.resource.kind == "Deployment":
+        if item.resource.kind == "Deployment" or item.resource.is_application:
             check_no_release(cluster, item)
+    project = project_among(cluster, items, to_revision)
+    if project is not None and not with_data:
+        for each in roll_back_project(cluster, project, asks=interactive, dry_run=dry_run):
+            if wait:
+                wait_rolled_out(cluster, each, each.namespace, wait_seconds)
+        return
+    items = [main_workload(cluster, each) for each in items]
     if interactive and not to_revision:
         rows = revision_picker.fetch_revisions(cluster, items[0])
         revision_picker.print_revisions(rows)
@@ -219,7 +233,8 @@ def undo_rollouts(
     restarted: list[ResourceRef] = []
     for item in items:
         if with_data:
-            owners = roll_back_with_data(cluster, item, to_revision, to_point or "", dry_run=dry_run, yes=yes)
+            check = partial(check_other_services, cluster, project) if project else None
+            owners = roll_back_with_data(cluster, item, to_revision, to_point or "", check, dry_run=dry_run, yes=yes)
             restarted = _workloads_among(cluster, owners, item.namespace)
         elif dry_run:
             _print_diff(cluster, item, to_revision)
@@ -229,7 +244,7 @@ def undo_rollouts(
         for item in items:
             wait_rolled_out(cluster, item, item.namespace, wait_seconds)
             if item.resource.kind == "Deployment":
-                _wait_for_followers(cluster, item, wait_seconds)
+                wait_for_followers(cluster, item, wait_seconds)
         for other in (each for each in restarted if each.text != items[0].text):
             with contextlib.suppress(NotFound):
                 wait_rolled_out(cluster, other, other.namespace, wait_seconds)
@@ -243,22 +258,6 @@ def _workloads_among(cluster: Cluster, owners: list[str], namespace: str) -> lis
     """Return the owners, given as KIND/NAME, that have rollouts."""
     kinds, named = [each.lower() for each in KINDS], (each.partition("/") for each in owners)
     return [ResourceRef(cluster.find(kind), name, namespace) for kind, _, name in named if kind in kinds]
-
-
-def _wait_for_followers(cluster: Cluster, item: ResourceRef, wait_seconds: float) -> None:
-    """Wait until the workers and cron jobs made with --from have the Deployment's version. Raises Failure."""
-    deadline, followers = cluster.clock.monotonic_seconds() + wait_seconds, list[ResourceRef]()
-    for resource in (cluster.find(kind.lower()) for kind in FOLLOWER_KINDS):
-        with contextlib.suppress(Forbidden):
-            found = cluster.list(resource, item.namespace, labelSelector=f"{FOLLOWS}={item.name}")
-            followers += [ResourceRef(resource, each["metadata"]["name"], item.namespace) for each in found]
-    for follower in followers:
-        while (live := cluster.get(follower)) != updated_follower(live, cluster.get(item)):
-            if cluster.clock.monotonic_seconds() >= deadline:
-                raise Failure(f"{follower.text} has not followed {item.text} yet", "orchestr8 status", TIMED_OUT)
-            cluster.clock.sleep(_POLL_SECONDS)
-        if follower.resource.kind == "Deployment" and not live["spec"].get("paused"):
-            wait_rolled_out(cluster, follower, item.namespace, deadline - cluster.clock.monotonic_seconds())
 
 
 def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
@@ -279,40 +278,10 @@ def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
     echo(f"{item.text} rolled back to revision {revision.number}")
 
 
-def wait_rolled_out(
-    cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float, check: Callable[[], None] = lambda: None
-) -> None:
-    """Wait until the rollout is complete. Raises Failure with the reason why its pods are not running.
-
-    A persistent problem ends the wait early, and so does an error from ``check``.
-    """
-    deadline = cluster.clock.monotonic_seconds() + wait_seconds
-    finder = PodProblemFinder(cluster)
-    with output.ProgressLine() as progress:
-        while True:
-            workload = cluster.api.get(item.resource.path(namespace, item.name))
-            try:
-                done, text = rollout_progress(workload)
-            except Failure as failure:
-                finder.check(workload, force=True)
-                raise with_problem(failure, finder.problem) from failure
-            if done:
-                break
-            check()
-            timed_out = cluster.clock.monotonic_seconds() >= deadline
-            finder.check(workload, force=timed_out)
-            if timed_out or finder.is_persistent:
-                hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
-                raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
-            progress.update(text, finder.problem["cause"] if finder.problem else "")
-            cluster.clock.sleep(_POLL_SECONDS)
-    echo(text)
-
-
 def selected_workloads(
     cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, kinds: tuple[str, ...] = KINDS
 ) -> list[ResourceRef]:
-    """Return references to the selected workloads. A kind alone selects all workloads of that kind.
+    """Return references to the selected workloads and applications. A kind alone selects all of that kind.
 
     A single argument may also be the name of a workload of any kind.
     """
@@ -322,7 +291,7 @@ def selected_workloads(
     )
     items = [_find_by_name(cluster, what[0])] if is_name else selection.items(cluster, what, kind_is_all=True)
     for item in items:
-        if item.resource.kind not in kinds:
+        if item.resource.kind not in kinds and not (item.resource.is_application and kinds == KINDS):
             names = "deploy/NAME, sts/NAME or ds/NAME" if len(kinds) > 1 else "deploy/NAME"
             raise BadRequest(f"{' '.join(what)} is not a {' or '.join(kinds)}: use {names}")
     return items
@@ -358,6 +327,6 @@ def _patch(
     verb: str,
     kinds: tuple[str, ...] = KINDS,
 ) -> None:
-    for item in selected_workloads(cluster, what, selection, kinds):
+    for item in all_workloads(cluster, selected_workloads(cluster, what, selection, kinds)):
         cluster.api.request("PATCH", cluster.path(item), change, content_type=STRATEGIC)
         echo(f"{item.text} {verb}")

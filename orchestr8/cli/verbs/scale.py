@@ -9,6 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display.output import print_warnings
+from orchestr8.cli.objects.applications import main_workload
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object
 from orchestr8.cli.objects.selection import (
@@ -30,7 +31,7 @@ _UNITS = {"cpu": "m", "memory": "Mi"}
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 scale deploy/web --replicas 5
+  orchestr8 scale app/shop --replicas 5
   orchestr8 scale deploy/web --replicas 5 --current 3  # Scale only if there are 3 replicas
   orchestr8 scale deploy/web --replicas 5 --wait       # Wait until all 5 are running
 """
@@ -62,7 +63,7 @@ def scale(
     """Set the number of replicas of a Deployment, StatefulSet or ReplicaSet."""
     wait_seconds = duration_seconds(timeout)
     require_objects(what, selection.sources)
-    items = selection.items(cluster, what)
+    items = [main_workload(cluster, each) for each in selection.items(cluster, what)]
     for item in items:
         announce_scale_down(cluster, item, replicas)
         claim = _exclusive_claim(cluster, item) if replicas > 1 else ""
@@ -72,7 +73,7 @@ def scale(
             print_warnings([f"{problem}. To go back: orchestr8 scale {item.text} -n {item.namespace} --replicas 1"])
     if wait and not sender.is_dry:
         from orchestr8.cli.objects import rollouts
-        from orchestr8.cli.verbs.rollout import wait_rolled_out
+        from orchestr8.cli.objects.rollout_waits import wait_rolled_out
 
         for item in items:
             if item.resource.kind in rollouts.KINDS:
@@ -160,7 +161,7 @@ def autoscale(
         raise BadRequest(f"--min {minimum} is greater than --max {maximum}")
     if cpu_percent is not None and cpu:
         raise BadRequest("--cpu cannot be combined with --cpu-percent")
-    for item, document in selection.objects(cluster, what):
+    for item, document in selection.workloads(cluster, what):
         if "replicas" not in (document.get("spec") or {}):
             raise BadRequest(f"{item.text} cannot be scaled: specify a Deployment, StatefulSet or ReplicaSet")
         target = {"apiVersion": document["apiVersion"], "kind": document["kind"], "name": item.name}

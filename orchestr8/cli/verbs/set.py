@@ -110,7 +110,7 @@ def env(
     """Set and remove environment variables of containers."""
     change = parse_changes((*words, *more), "variable")
     if listing:
-        for item, document in selection.objects(cluster, change.objects):
+        for item, document in selection.workloads(cluster, change.objects):
             for field, container in _containers(pod_spec_of(document)):
                 container_type = "init container" if field == "initContainers" else "container"
                 click.echo(f"# {item.text}, {container_type} {container['name']}")
@@ -198,7 +198,7 @@ Examples:
 @with_cluster
 def serviceaccount(cluster: Cluster, words: tuple[str, ...], selection: SelectionOptions, sender: ChangeSender) -> None:
     """Set the service account of a workload's pods."""
-    for item, document in selection.objects(cluster, words[:-1]):
+    for item, document in selection.workloads(cluster, words[:-1]):
         _patch_pod_spec(cluster, sender, item, document, {"serviceAccountName": words[-1]}, "serviceaccount updated")
 
 
@@ -248,7 +248,7 @@ def _patch_containers(
 
     The containers in ``named`` must exist.
     """
-    for item, document in selection.objects(cluster, change.objects):
+    for item, document in selection.workloads(cluster, change.objects):
         spec = pod_spec_of(document)
         names = [container["name"] for _, container in _containers(spec)]
         if missing := named - set(names):

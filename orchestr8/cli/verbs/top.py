@@ -10,18 +10,25 @@ import click
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_has_finished
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.site_traffic import print_sites
 from orchestr8.cli.display.usage_history import fetch_history, sparkline
+from orchestr8.cli.objects.pods import selector_of
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error
 
 _SUBJECTS = ("nodes", "node", "no", "pods", "pod", "po", "sites", "site")
+_APPLICATION = ("app", "apps", "application", "applications")
 _SORTS = ("cpu", "memory", "name")
 METRICS = "/apis/metrics.k8s.io/v1beta1"
 _UNITS = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
+
+
+class _Subject(click.Choice):  # type: ignore[type-arg]
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return value if value.partition("/")[0] in _APPLICATION else super().convert(value, param, ctx)
 
 
 def _complete_name(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
@@ -33,6 +40,7 @@ def _complete_name(context: click.Context, parameter: click.Parameter, incomplet
     epilog="""\b
 Examples:
   orchestr8 top nodes
+  orchestr8 top app/shop
   orchestr8 top pods -A --sort-by memory
   orchestr8 top pods -l app=web --containers
   orchestr8 top nodes --history  # Show the last 24 hours
@@ -41,7 +49,7 @@ Examples:
   orchestr8 top site shop.example.com --since 6h  # Graph them, with deploys
 """
 )
-@click.argument("what", type=click.Choice(_SUBJECTS), metavar="nodes | pods | sites")
+@click.argument("what", type=_Subject(_SUBJECTS), metavar="nodes | pods | sites | app/NAME")
 @click.argument("name", required=False, shell_complete=_complete_name)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces.")
 @click.option("-l", "--selector", metavar="LABELS", help="Select by label: app=web.")
@@ -70,6 +78,11 @@ def top(
     no_headers: bool,
 ) -> None:
     """Show the CPU and memory usage of nodes or pods, or the traffic of sites."""
+    if what.startswith("app"):
+        apps = cluster.items([what, name] if name else [what])
+        if len(apps) != 1 or not apps[0].name or selector or all_namespaces:
+            raise click.UsageError("specify one application as app/NAME, without --selector and --all-namespaces")
+        name, selector = None, _application_selector(cluster, apps[0])
     if what.startswith("site"):
         if selector or containers or sort_by != "name":
             raise click.UsageError("--selector, --containers and --sort-by apply only to nodes and pods")
@@ -91,6 +104,13 @@ def top(
         _print_nodes(cluster, query, sort_by, header=not no_headers)
     else:
         _print_pods(cluster, query, sort_by, everywhere=all_namespaces, containers=containers, header=not no_headers)
+
+
+def _application_selector(cluster: Cluster, item: ResourceRef) -> str:
+    from orchestr8.cli.objects.applications import read_application  # imported late: it loads the API's models
+
+    app = read_application(cluster, item)
+    return app.project_selector or selector_of(cluster.get(app.main_workload(cluster)))
 
 
 def _print_nodes(cluster: Cluster, query: dict[str, Any], sort_by: str, *, header: bool) -> None:

@@ -14,6 +14,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster, with_stale_option
 from orchestr8.cli.display import output
 from orchestr8.cli.display.problem_list import print_problems
 from orchestr8.cli.display.wrapping import echo, terminal_width
+from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
@@ -31,6 +32,7 @@ _LOG_MARGIN = "  | "
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 why app/shop       # Check its last release, workloads and site
   orchestr8 why deploy/mailer  # Show its problems, and the log of a crash
   orchestr8 why web-7d9f       # Show why each node does not fit a pod
   orchestr8 why ingress/shop   # Follow an Ingress to its Services and pods
@@ -44,13 +46,17 @@ Examples:
 @with_cluster
 @with_stale_option
 def why(cluster: Cluster, what: str, output_format: str | None) -> None:
-    """Explain why a pod, workload, Service, Ingress or claim is not working.
+    """Explain why an app, pod, workload, Service, Ingress or claim is not working.
 
     A name without a kind is that of a pod or, if there is no such pod, of a workload.
     """
     kind, _, name = what.rpartition("/")
     if not name:
         raise BadRequest("specify an object, such as deploy/NAME or pod/NAME")
+    if kind and kind not in _WITHOUT_DISCOVERY and (resource := cluster.find(kind)).plural == "applications":
+        if not resource.is_application:
+            raise BadRequest(f"`why` does not explain {resource.full_name}: use `orchestr8 describe`")
+        SelectionOptions().objects(cluster, [what])  # if it is missing, this names the namespace that has it
     if kind:
         response = _fetch(cluster, _WITHOUT_DISCOVERY.get(kind) or cluster.find(kind).plural, name)
     else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import quote
 
@@ -18,7 +18,14 @@ from orchestr8.util.terminal_text import sanitized
 
 
 def roll_back_with_data(
-    cluster: Cluster, item: ResourceRef, revision: int, point: str, *, dry_run: bool, yes: bool
+    cluster: Cluster,
+    item: ResourceRef,
+    revision: int,
+    point: str,
+    check_plan: Callable[[dict[str, Any]], None] | None,
+    *,
+    dry_run: bool,
+    yes: bool,
 ) -> list[str]:
     """Roll back a workload and its namespace's data: to ``point``, to ``revision``, or else to the default point.
 
@@ -34,6 +41,8 @@ def roll_back_with_data(
         raise Failure("this master is too old for --with-data", "upgrade the cluster: orchestr8 upgrade") from error
     if point and plan.get("point") != point:
         raise Failure("this master is too old for --to-point", "upgrade the cluster: orchestr8 upgrade")
+    if check_plan is not None:
+        check_plan(plan)
     for line in _describe_plan(item.text, plan):
         echo(sanitized(line))
     warn_of_overwritten_files(cluster, cluster.get(item), plan["revision"])

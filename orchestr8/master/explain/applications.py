@@ -9,21 +9,26 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.application import DEGRADED, DOWN
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
+from orchestr8.api.operation import FAILED, operation_command
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.master.state.application_members import find_application
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
 from orchestr8.master.status.problems.owners import owner_chain
-from orchestr8.master.status.problems.releases import STOPPED_BY_RELEASE, stopped_applications
+from orchestr8.master.status.problems.releases import SITE_DOWN, STOPPED_BY_RELEASE, stopped_applications
 from orchestr8.master.storage.health.deleted_claims import CLAIM_DELETED, CLAIM_TERMINATING
 from orchestr8.master.storage.health.failover import FAILOVER_REASONS, protected_claims
 from orchestr8.master.storage.health.replication import pod_replication_warnings
@@ -52,18 +57,28 @@ class _Findings(msgspec.Struct):
     stopped: dict[str, Problem] = {}
 
 
-def explain_application(view: View, obj: Object, known: Iterable[Problem], now: dt.datetime) -> dict[str, Any]:
-    """Return the response of `orchestr8 why KIND/NAME`. ``known`` has the listed problems that the caller may see."""
+def explain_application(
+    view: View, obj: Object, known: Iterable[Problem], now: dt.datetime, members: Sequence[Object] | None = None
+) -> dict[str, Any]:
+    """Return the response of `orchestr8 why KIND/NAME`. ``known`` has the listed problems that the caller may see.
+
+    ``members`` are the workloads and Ingresses of an Application.
+    """
     stopped = {each.hurts: each for each in stopped_applications(view, now, obj.metadata.namespace)}
     found = _Findings(subjects={_subject(obj)}, stopped=stopped)
-    if isinstance(obj, Ingress):
-        _inspect_ingress(view, obj, found)
-    elif isinstance(obj, Service):
-        _inspect_service(view, obj, found)
-    elif isinstance(obj, Namespace):
-        _inspect_namespace(obj, found)
-    else:
-        _inspect_workload(view, obj, found)
+    if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
+        reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED) else ""
+        found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
+    for part in (parts := [obj] if members is None else members):
+        found.subjects.add(_subject(part))
+        if isinstance(part, Ingress):
+            _inspect_ingress(view, part, found)
+        elif isinstance(part, Service):
+            _inspect_service(view, part, found)
+        elif isinstance(part, Namespace):
+            _inspect_namespace(part, found)
+        else:
+            _inspect_workload(view, part, found)
     # Pod problems are computed afresh, because the cluster's list omits those that have only just started.
     pods = found.pods.values()
     claims = {each.subject for each in protected_claims(view, pods)}
@@ -71,10 +86,12 @@ def explain_application(view: View, obj: Object, known: Iterable[Problem], now: 
     used = {affected_object("PersistentVolumeClaim", namespace, use.claim) for pod in pods for use in claims_of(pod)}
     subjects = dict.fromkeys(FAILOVER_REASONS, claims) | dict.fromkeys(_CLAIM_REASONS, used)
     subjects |= {reason: set() for reason in (STOPPED_BY_RELEASE, *WRITE_FAILURE_REASONS)}  # the cluster's list may lag
+    subjects[SITE_DOWN] = found.subjects | set(map(_subject, ingresses_of(view, namespace, parts)))
+    rejected = (problem for part in parts for problem in failed_writes(view, now, within=part))
     listed = (each for each in known if each.hurts in subjects.get(each.reason, found.subjects) and not each.pods)
     current = (*workload_problems(view, pods, now), *pod_replication_warnings(view, pods, now))
     outages = (each for subject, each in stopped.items() if subject in found.subjects)
-    problems = worst_first([*outages, *failed_writes(view, now, within=obj), *current, *map(_without_referral, listed)])
+    problems = worst_first([*outages, *rejected, *current, *map(_without_referral, listed)])
     if len(problems) > _MAX_PROBLEMS:
         found.lines.append(f"Showing {_MAX_PROBLEMS} of {len(problems)} problems.")
     shown, state = by_id(problems[:_MAX_PROBLEMS]), "\n".join(found.lines)
@@ -83,6 +100,38 @@ def explain_application(view: View, obj: Object, known: Iterable[Problem], now: 
         "state": state,
         "problems": [problem_json(id_, each) for id_, each in shown.items()],
     }
+
+
+def ingresses_of(view: View, namespace: str, workloads: Iterable[Object]) -> list[Ingress]:
+    """Return the Ingresses that lead to the pods of these workloads."""
+    pods = [
+        each.spec.template.metadata.labels
+        for each in workloads
+        if isinstance(each, Deployment | StatefulSet | DaemonSet)
+    ]
+    selectors = {each.metadata.name: each.spec.selector.items() for each in view.list(Service, namespace)}
+    services = {name for name, wanted in selectors.items() if wanted and any(wanted <= each.items() for each in pods)}
+    return [each for each in view.list(Ingress, namespace) if services.intersection(_backends(each))][:_MAX_SERVICES]
+
+
+def failed_release(view: View, obj: Object, application: str) -> list[Problem]:
+    """Return the failure of the application's newest release, as a problem of ``obj``."""
+    namespace = obj.metadata.namespace
+    app = find_application(view, namespace, application)
+    release = app.status.current_release if app else None
+    if release is None or release.phase != FAILED:
+        return []
+    remedy = f"orchestr8 edit app/{application} -n {namespace}"
+    if release.operation:
+        remedy = f"{operation_command('follow', release.operation, namespace)}  # shows its log"
+    cause = f"the last release failed: {release.message}"
+    return [Problem(reason="ReleaseFailed", cause=cause, hurts=_subject(obj), remedy=remedy, since=release.started_at)]
+
+
+def _backends(ingress: Ingress) -> list[str]:
+    spec = ingress.spec
+    backends = (spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths))
+    return list(dict.fromkeys(each.service.name for each in backends if each is not None and each.service is not None))
 
 
 def _without_referral(problem: Problem) -> Problem:
@@ -187,8 +236,7 @@ def _inspect_ingress(view: View, ingress: Ingress, found: _Findings) -> None:
     state = f"is served at {addresses}" if addresses else "has no address, because no ingress proxy serves it"
     found.lines.append(f"Ingress {ingress.metadata.name} {state}.")
     found.subjects.update(affected_object("Secret", namespace, each.secret_name or "") for each in spec.tls)
-    backends = (spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths))
-    names = dict.fromkeys(each.service.name for each in backends if each is not None and each.service is not None)
+    names = _backends(ingress)
     for name in islice(names, _MAX_SERVICES):
         if (service := view.get(Service, namespace, name)) is None:
             found.lines.append(f"Service {name} does not exist: create it, or fix the backend of the Ingress.")
@@ -203,4 +251,4 @@ def _is_active(pod: Pod) -> bool:
 
 
 def _subject(obj: Object) -> str:
-    return affected_object(obj.kind, obj.metadata.namespace, obj.metadata.name)
+    return affected_object(obj.kind.partition(".")[0], obj.metadata.namespace, obj.metadata.name)

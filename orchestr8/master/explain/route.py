@@ -2,7 +2,7 @@
 
 GET /orchestr8/v1/why/NAMESPACE/POD      why it is not running, or why it was placed on its node
 GET /orchestr8/v1/why/NAMESPACE/persistentvolumeclaims/CLAIM    where its data is, and how it is backed up
-GET /orchestr8/v1/why/NAMESPACE/RESOURCE/NAME    the state and problems of a workload, Service or Ingress
+GET /orchestr8/v1/why/NAMESPACE/RESOURCE/NAME    the state and problems of an application, workload, Service or Ingress
 GET /orchestr8/v1/why/NAMESPACE/namespaces/NAMESPACE    why it is still terminating
 GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which pods it can connect to
 """
@@ -15,9 +15,13 @@ import msgspec
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import PLURAL, STORED_KIND
+from orchestr8.api.meta import Object
+from orchestr8.api.operation import GROUP
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.validation import syntax
+from orchestr8.compose.membership import application_of
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
@@ -29,8 +33,10 @@ from orchestr8.master.explain import applications
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
+from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.status import problems_route
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
+from orchestr8.master.status.problems.releases import SITE_DOWN, down_sites
 from orchestr8.master.storage.health.availability import pod_data_problem
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.health.deleted_claims import deletion_problem, missing_claims
@@ -53,7 +59,7 @@ async def why(deps: FeatureDeps, call: Call) -> Response:
     Permission to get the path itself, which the viewer role has, also gives the full response.
     """
     if len(call.rest) == 3:
-        return await (_why_claim if call.rest[1] == _CLAIMS else _why_application)(deps, call)
+        return await {_CLAIMS: _why_claim, PLURAL: _why_application}.get(call.rest[1], _why_object)(deps, call)
     namespace, name = await _requested_pod(deps, call)
     has_path = call.may(Attributes("get", path=call.request.path))
     if not has_path:
@@ -112,6 +118,41 @@ async def _why_claim(deps: FeatureDeps, call: Call) -> Response:
 
 
 async def _why_application(deps: FeatureDeps, call: Call) -> Response:
+    """Explain an Application to a caller who may read it and its workloads."""
+    namespace, _, name = call.rest
+    await _prepare_read(deps, call)
+    has_path = call.may(Attributes("get", path=call.request.path))
+
+    def require(verb: str, group: str, plural: str, name: str = "") -> None:
+        if not has_path:
+            call.require(Attributes(verb, group, plural, namespace=namespace, name=name))
+
+    require("get", GROUP, PLURAL, name)
+    require("list", "", "pods")
+    known, view = await _known_problems(deps, call, has_path), deps.store.view()
+    if (stored := view.stored(STORED_KIND, namespace, name)) is None:
+        raise NotFound(f'application "{name}" not found in namespace "{namespace}"')
+    found = ApplicationMembers(view, namespace, name)
+    members: list[Object] = [*found.workloads, *found.followers, *found.databases]
+    members += applications.ingresses_of(view, namespace, members)
+    for member in members:
+        kind = kinds.by_name(member.kind)
+        require("get", kind.group, kind.plural, member.metadata.name)
+        if kind.name in _LEADS_TO:
+            require("list", *_LEADS_TO[kind.name])
+    known += applications.failed_release(view, stored.obj, name)
+    return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now(), members))
+
+
+async def _known_problems(deps: FeatureDeps, call: Call, has_path: bool) -> list[Problem]:
+    """Return the namespace's problems that the caller may see. The cluster's list may lag behind a release."""
+    listed = [each for each in (await deps.recent_status_fn()).problems.values() if each.reason != SITE_DOWN]
+    listed += down_sites(deps.store.view(), deps.clock.now())
+    in_namespace, may = (each for each in listed if each.subject.namespace == call.rest[0]), cache(call.may)
+    return [each for each in in_namespace if has_path or problems_route.is_visible(each, may)]
+
+
+async def _why_object(deps: FeatureDeps, call: Call) -> Response:
     """Explain a workload, Service or Ingress to a caller who may read it and the objects that it leads to."""
     namespace, plural, name = call.rest
     if (kind := _APPLICATION_KINDS.get(plural)) is None:
@@ -127,13 +168,13 @@ async def _why_application(deps: FeatureDeps, call: Call) -> Response:
         call.require(Attributes("list", "", "pods", namespace=namespace))
         if kind.name in _LEADS_TO:
             call.require(Attributes("list", *_LEADS_TO[kind.name], namespace=namespace))
-    listed, may = (await deps.recent_status_fn()).problems.values(), cache(call.may)
-    in_namespace = (each for each in listed if each.subject.namespace == namespace)
-    known = (each for each in in_namespace if has_path or problems_route.is_visible(each, may))
-    view = deps.store.view()
+    known, view = await _known_problems(deps, call, has_path), deps.store.view()
     if (stored := view.stored(kind.name, "" if is_namespace else namespace, name)) is None:
         where = "" if is_namespace else f' in namespace "{namespace}"'
         raise NotFound(f'{kind.singular} "{name}" not found{where}')
+    owner = application_of(stored.obj.metadata.labels)
+    if owner and call.may(Attributes("get", GROUP, PLURAL, namespace=namespace, name=owner)):
+        known += applications.failed_release(view, stored.obj, owner)
     return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now()))
 
 

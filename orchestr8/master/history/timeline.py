@@ -9,10 +9,12 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api import application
 from orchestr8.manifests import diff
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.ledger import Ledger
+from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.state.batches import key_of
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
@@ -98,7 +100,11 @@ def _merged(revisions: Iterable[HistoryEntry], notes: Iterable[HistoryEntry]) ->
 
 def _family(subject: Key, revisions: Ledger, notes: Ledger, view: View) -> set[int]:
     """Return the key hashes of the subject and everything that it owns or has owned."""
-    family, children, live_children = {hash(subject)}, {hash(subject)}, [subject]
+    live_children = [subject]
+    if subject.kind == application.STORED_KIND:
+        members = ApplicationMembers(view, subject.namespace, subject.name)
+        live_children += map(key_of, (*members.removable(), *members.claims))
+    family, children = set(map(hash, live_children)), set(map(hash, live_children))
     for _ in range(_GENERATIONS):
         live_owners = filter(None, (view.stored(*key) for key in live_children if key.kind != "Pod"))
         live_children = [key_of(child) for owner in live_owners for child in view.owned_by(owner.obj.metadata)]

@@ -2,6 +2,7 @@
 
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current revision, then rollback targets, newest healthy first
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the current template and that of N as YAML, and the rollback patch
+GET /orchestr8/v1/revisions/NS/applications/NAME    the same for each service of a Compose project's last release
 
 The second response has a ``refusal`` if the patch must not be sent.
 
@@ -18,16 +19,22 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api import application
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
+from orchestr8.api.meta import Object
+from orchestr8.api.operation import GROUP
 from orchestr8.api.workloads import revision_list
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications.project_rollback import ServiceRevisions, plan_project_rollback
+from orchestr8.compose.file_versions import overwritten_files_warnings
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -35,7 +42,9 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history.recorder import History
 from orchestr8.master.history.rollouts import Rollout, rollouts
+from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.storage.rollback.notes import check_claims_exist
+from orchestr8.store.view import View
 
 _KINDS: dict[str, type[Deployment | StatefulSet | DaemonSet]] = {
     "deployments": Deployment,
@@ -65,33 +74,80 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
 
 async def answer(history: History, deps: FeatureDeps, call: Call) -> Response:
     """Handle a request from a user who may read the workload and its revisions. Raises Forbidden or NotFound."""
-    if call.request.method != "GET" or len(call.rest) not in (3, 4) or call.rest[1] not in _KINDS:
+    is_project = len(call.rest) == 3 and call.rest[1] == application.PLURAL
+    if call.request.method != "GET" or len(call.rest) not in (3, 4) or not (is_project or call.rest[1] in _KINDS):
         raise NotFound(NO_SUCH_RESOURCE)
     namespace, plural, name, *requested = call.rest
-    kind = _KINDS[plural].__name__
-    call.require(Attributes("get", "apps", plural, namespace=namespace, name=name))
-    call.require(Attributes("list", "apps", revision_list.revisions_resource(kind), namespace=namespace))
+    call.require(Attributes("get", GROUP if is_project else "apps", plural, namespace=namespace, name=name))
     if not accepts_stale(call.request):
         await deps.store.read_barrier()
     await history.catch_up()
     view = deps.store.view()
+    if is_project:
+        return json_response(await _project_plan(history, deps, call))
     workload = view.get(_KINDS[plural], namespace, name)
     if workload is None:
         raise NotFound(f'{plural}.apps "{name}" not found in namespace "{namespace}"')
-    document = codec.to_builtins(workload)
-    owned_kind = "ReplicaSet" if kind == "Deployment" else "ControllerRevision"
-    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata) if each.kind == owned_kind]
-    revisions = revision_list.revisions_among(document, owned)
+    document, revisions = _read_revisions(view, call, workload)
     if requested:
-        size_bytes = len(msgspec.json.encode((document, [each.template for each in revisions.values()])))
-        plan = await run_in_thread_if_large(size_bytes, partial(_rollback_plan, document, revisions, requested[0]))
+        plan = await _plan_in_thread(document, revisions, requested[0])
         try:
             check_claims_exist(view, workload, revisions[int(requested[0])])
         except Conflict as error:
             plan["refusal"] = error.message
         return json_response(plan)
     past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
-    return json_response({"revisions": revision_rows(list(revisions.values()), past)})
+    rows = revision_rows(list(revisions.values()), past)
+    return json_response({"revisions": rows, "neverServed": _never_served(revisions, rows)})
+
+
+def _read_revisions(view: View, call: Call, workload: Object) -> tuple[Document, dict[int, Revision]]:
+    resource = revision_list.revisions_resource(workload.kind)
+    call.require(Attributes("list", "apps", resource, namespace=workload.metadata.namespace))
+    document = codec.to_builtins(workload)
+    owned_kind = "ReplicaSet" if workload.kind == "Deployment" else "ControllerRevision"
+    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata) if each.kind == owned_kind]
+    return document, revision_list.revisions_among(document, owned)
+
+
+def _never_served(revisions: dict[int, Revision], rows: Sequence[RevisionRow]) -> list[int]:
+    """Earlier releases marked no revision, so a missing mark counts only if the history or an older mark agrees."""
+    first_marked = min((each.number for each in revisions.values() if each.has_served), default=math.inf)
+    unmarked = (row for row in rows if not revisions[row.number].has_served and not row.healthy_seconds)
+    return [
+        row.number for row in unmarked if row.number > first_marked or (row.healthy_seconds, row.is_older) == (0, False)
+    ]
+
+
+async def _project_plan(history: History, deps: FeatureDeps, call: Call) -> dict[str, Any]:
+    (namespace, _, name), view = call.rest, deps.store.view()
+    workloads, services, time_slice = {}, {}, TimeSlice(deps.clock.processor_seconds)
+    for workload in ApplicationMembers(view, namespace, name).workloads:
+        if isinstance(workload, Deployment | DaemonSet):
+            kind, own_name = workload.kind.lower(), workload.metadata.name
+            call.require(Attributes("get", "apps", f"{kind}s", namespace=namespace, name=own_name))
+            text = f"{kind}/{own_name}"
+            document, revisions = _read_revisions(view, call, workload)
+            past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
+            unserved = _never_served(revisions, revision_rows(list(revisions.values()), past))
+            workloads[text], services[text] = workload, ServiceRevisions(document, revisions, unserved)
+            await time_slice.pause_if_due()
+    plan, steps = plan_project_rollback(name, services), []
+    warnings = [f"{each} was created by this release, and keeps running as it is" for each in plan.added]
+    for text, revision in plan.targets.items():
+        document, revisions, _ = services[text]
+        if document["spec"].get("paused"):
+            raise Conflict(f"{text} is paused; resume it first: orchestr8 rollout resume {text} -n {namespace}")
+        check_claims_exist(view, workloads[text], revision)
+        warnings += overwritten_files_warnings(revisions, revision.number)
+        step = await _plan_in_thread(document, revisions, str(revision.number))
+        steps.append(step | {"workload": text, "revision": revision.number, "images": revision.images})
+    return {"release": plan.release, "warnings": warnings, "steps": steps}
+
+
+async def _plan_in_thread(workload: Document, revisions: dict[int, Revision], requested: str) -> dict[str, Any]:
+    size_bytes = len(msgspec.json.encode((workload, [each.template for each in revisions.values()])))
+    return await run_in_thread_if_large(size_bytes, partial(_rollback_plan, workload, revisions, requested))
 
 
 async def rollout_times(

@@ -12,6 +12,7 @@ from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
 STOPPED_BY_RELEASE = "StoppedByRelease"
+SITE_DOWN = "SiteDown"
 
 
 def stopped_applications(view: View, now: dt.datetime, namespace: str | None = None) -> Iterator[Problem]:
@@ -36,7 +37,7 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
     for each in operations_in(view):
         for outage in each.status.outages:
             yield Problem(
-                reason="SiteDown",
+                reason=SITE_DOWN,
                 cause=f"the site {outage.host} is down: {outage.cause} after operation {each.name}",
                 hurts=affected_object("Ingress", each.namespace, outage.ingress),
                 remedy=outage.remedy,

@@ -29,7 +29,7 @@ async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch)
         assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
         assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
         assert "available revisions: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
-        monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
+        monkeypatch.setattr(revision_picker, "has_terminal", lambda: True)
         assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
         assert left_by(two.ours) == before
         asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the current revision cannot be chosen
@@ -47,7 +47,7 @@ async def test_rollout_undo_prompts_only_when_interactive(tmp_path, monkeypatch)
             dry_run = await two.cli("rollout", "undo", "deploy/web", flag, "--wait")
             assert dry_run.exit_code == 0 and "-  - image: web:3\n+  - image: web:2" in dry_run.stdout
         assert left_by(two.ours) == before
-        monkeypatch.setattr(revision_picker, "_has_terminal", lambda: True)
+        monkeypatch.setattr(revision_picker, "has_terminal", lambda: True)
         chosen = await two.cli("rollout", "undo", "deploy/web", "-i", stdin="1\ny\n")
         assert "rolled back to revision 1" in chosen.stdout
         plain = await two.cli("rollout", "undo", "deploy/web", "--dry-run=none")

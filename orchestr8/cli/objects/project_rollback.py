@@ -1,0 +1,79 @@
+"""Roll back all services of a Compose project's last release. A master plans it (history/workload_revisions.py)."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+from urllib.parse import quote
+
+from orchestr8.cli import revision_picker
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.applications import LiveApplication, read_application
+from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
+from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error
+
+
+def project_among(cluster: Cluster, items: list[ResourceRef], revision: int) -> LiveApplication | None:
+    """Return the Compose project with several services that the arguments name, if any. Raises BadRequest."""
+    apps = (read_application(cluster, each) for each in items if each.resource.is_application)
+    project = next((each for each in apps if each.project_selector and len(each.workloads(cluster)) > 1), None)
+    if project and len(items) > 1:
+        raise BadRequest(f"roll back app/{project.name} with a command of its own")
+    if project and revision:
+        raise BadRequest("each service has its own revisions: omit --to-revision, or specify deploy/SERVICE")
+    return project
+
+
+def roll_back_project(cluster: Cluster, app: LiveApplication, *, asks: bool, dry_run: bool) -> list[ResourceRef]:
+    """Return the workloads that were rolled back. The server validates every change before the first one is made."""
+    plan, command = _fetch_plan(cluster, app), f"orchestr8 rollout undo {app.argument}"
+    steps = {cluster.items([each["workload"]])[0]._replace(namespace=app.namespace): each for each in plan["steps"]}
+
+    def send(item: ResourceRef, query: str = "") -> None:
+        content_type = JSON_PATCH if steps[item]["patchType"] == "json" else STRATEGIC
+        cluster.api.request("PATCH", cluster.path(item) + query, steps[item]["patch"], content_type=content_type)
+
+    for step in steps.values() if asks or dry_run else ():
+        output.print_difference(step["present"], step["earlier"], step["workload"], f"revision {step['revision']}")
+    output.print_warnings(plan["warnings"])
+    if dry_run:
+        return []
+    if asks:
+        if not revision_picker.has_terminal():
+            raise Failure("nothing was changed because there is no terminal for the confirmation", command, 2)
+        confirm(f"Roll back {', '.join(each.name for each in steps)}?", default=True)
+        if _fetch_plan(cluster, app) != plan:
+            raise Conflict(f"nothing was rolled back, because app/{app.name} has just changed: run the command again")
+    for item in steps:
+        send(item, "?dryRun=All")
+    for item, step in steps.items():
+        try:
+            send(item)
+        except (Orchestr8Error, KeyboardInterrupt):
+            output.print_warnings([f"the rollback stopped at {item.text}. To see what remains: {command} --dry-run"])
+            raise
+        echo(f"{item.text} rolled back to revision {step['revision']}")
+    return list(steps)
+
+
+def check_other_services(cluster: Cluster, app: LiveApplication, data_plan: dict[str, Any]) -> None:
+    """Raise Conflict if a rollback with data, which changes only the main service, would leave others behind."""
+    main = app.main_workload(cluster)
+    own, behind = f"{main.resource.singular}/{main.name}", {*data_plan["newerImages"]} & {*app.status.workloads}
+    with contextlib.suppress(NotFound):
+        targets = {each["workload"]: each["revision"] for each in _fetch_plan(cluster, app)["steps"]}
+        if targets.pop(own, None) == data_plan["revision"]:
+            behind.update(targets)
+    if behind and not data_plan["unfinished"]:
+        undo = f"orchestr8 rollout undo {app.argument}"
+        raise Conflict(
+            f"nothing was changed, because {', '.join(sorted(behind))} would run another version on the restored data. "
+            f"Roll back the services first: {undo} && {undo} --to-point {data_plan['point']}"
+        )
+
+
+def _fetch_plan(cluster: Cluster, app: LiveApplication) -> Any:
+    return cluster.api.get(f"/orchestr8/v1/revisions/{quote(app.namespace)}/applications/{quote(app.name)}")
