@@ -64,11 +64,14 @@ def check_same_origin(
     if normalize_host(host) in hosts:
         return
     has_other_host = bool(host and hosts)
-    if not (_differs(origin, earlier, has_other_host=has_other_host) if earlier else has_other_host):
-        return
+    if _differs(origin, earlier, has_other_host=has_other_host) if earlier else has_other_host:
+        raise replacement_error(name, earlier, hosts)
+
+
+def replacement_error(name: str, earlier: ApplicationOrigin | None, hosts: Sequence[str]) -> Conflict:
     source = f" from {earlier.repository or earlier.directory}" if earlier else ""
     serving = f", which serves {', '.join(hosts)}" if hosts else ""
-    raise Conflict(
+    return Conflict(
         f"this would replace the application {name}{source}{serving}. "
         f"Choose another name with --name, or pass --name {name} if it is the same application"
     )

@@ -217,6 +217,14 @@ class Cluster:
             self._cache_servers()
         self.api.close()
 
+    def read_record(self, name: str) -> builtins.list[Any]:
+        """Return a list that an earlier command on this computer has cached for this cluster."""
+        cached = _read_cache(self._cache_path(name), age_seconds=None)
+        return cached if isinstance(cached, list) else []
+
+    def write_record(self, name: str, entries: Sequence[Any]) -> None:
+        _write_cache(self._cache_path(name), entries)
+
     def _cached_servers(self) -> dict[str, Any]:
         cached = _read_cache(self._cache_path("servers"), age_seconds=None)
         return cached if isinstance(cached, dict) else {}

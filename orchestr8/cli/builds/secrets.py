@@ -39,7 +39,8 @@ def read_secret_file(name: str, path: str) -> bytes:
         raise BadRequest(f"cannot read the build secret {name} from {path}: {error.strerror}") from error
 
 
-def _read_option(option: str) -> tuple[str, bytes]:
+def parse_secret_option(option: str) -> tuple[str, str, str]:
+    """Return the ID, and either the path or the variable. Raises BadRequest."""
     fields = {key.lower(): value for key, _, value in (each.partition("=") for each in option.split(","))}
     name, kind = fields.pop("id", ""), fields.pop("type", "")
     path, variable = fields.pop("src", fields.pop("source", "")), fields.pop("env", "")
@@ -47,8 +48,13 @@ def _read_option(option: str) -> tuple[str, bytes]:
         raise BadRequest(f"a build secret has the wrong format: {_USAGE}")  # the option may contain the value
     if kind == "env" or (not kind and not path and name in os.environ):
         variable = variable or path or name
+    return name, "" if variable else path or name, variable
+
+
+def _read_option(option: str) -> tuple[str, bytes]:
+    name, path, variable = parse_secret_option(option)
     if not variable:
-        return name, read_secret_file(name, path or name)
+        return name, read_secret_file(name, path)
     if variable not in os.environ:
         raise BadRequest(f"cannot read the build secret {name}: the variable that it names is not set; export it")
     return name, os.fsencode(os.environ[variable])

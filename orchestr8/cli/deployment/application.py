@@ -36,6 +36,7 @@ from orchestr8.cli.deployment.env_files import with_remembered_env_files
 from orchestr8.cli.deployment.facts import read_facts
 from orchestr8.cli.deployment.hosts import checked_sites
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
+from orchestr8.cli.deployment.source_options import store_arguments
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, reference, write_objects
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
@@ -100,6 +101,8 @@ def deploy_application(
         create_with_data(
             cluster, names[CLAIM], earlier, lambda: write_objects(cluster, sender, names, lambda _: claims)
         )
+    if source is not None and source.args:
+        store_arguments(cluster, app.name, source.args)
     cluster.applied.append(reference(cluster, "Deployment", app.name))
     try:
         with keeping_stdout_for_objects(sender):

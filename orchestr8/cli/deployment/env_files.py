@@ -32,14 +32,14 @@ def with_remembered_env_files(app: DeployOptions, deployment: Document | None, d
     """
     if app.env_file is not None or not (paths := remembered_env_files(deployment)):
         return app
-    if directory is not None and all(_is_in(directory, each, Path.is_file) for each in paths):
+    if directory is not None and all(is_in_directory(directory, each, Path.is_file) for each in paths):
         echo(sanitized(f"Reading {', '.join(Path(each).name for each in paths)} again"), err=True)
         return replace(with_env_files(app, paths), is_env_file_implied=True)
     warning = (
         "the variables of the env file keep their earlier values, because only a file in the deployed directory is "
         f"read again. To update them: {env_file_options(paths)}"
     )
-    if gone := [each for each in paths if directory is not None and _is_in(directory, each, _is_missing)]:
+    if gone := [each for each in paths if directory is not None and is_in_directory(directory, each, _is_missing)]:
         warning = (
             f"the variables of the env file keep their earlier values, because {gone[0]} no longer exists. "
             f"Restore the file, name another with --env-file, or remove the variables with --env-file {os.devnull}"
@@ -48,7 +48,7 @@ def with_remembered_env_files(app: DeployOptions, deployment: Document | None, d
     return app
 
 
-def _is_in(directory: Path, path: str, condition: Callable[[Path], bool]) -> bool:
+def is_in_directory(directory: Path, path: str, condition: Callable[[Path], bool]) -> bool:
     try:
         file = Path(path)
         return file.is_absolute() and file.resolve().is_relative_to(directory.resolve()) and condition(file)

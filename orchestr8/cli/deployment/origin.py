@@ -6,13 +6,13 @@ import contextlib
 from pathlib import Path
 
 from orchestr8.applications.objects import ApplicationOrigin
-from orchestr8.applications.origin import dockerfile_name, repository_name
+from orchestr8.applications.origin import repository_name
 from orchestr8.util.programs import run_program
 
 _GIT_SECONDS = 10.0
 
 
-def directory_origin(directory: Path, dockerfile: str | None = None) -> ApplicationOrigin:
+def directory_origin(directory: Path) -> ApplicationOrigin:
     """Return the directory's path and, in a git checkout, a name that other checkouts share."""
     repository = ""
     with contextlib.suppress(OSError):  # git is missing, or this is not a clone
@@ -22,7 +22,7 @@ def directory_origin(directory: Path, dockerfile: str | None = None) -> Applicat
         )
         repository = repository_name(remote, path)
     printable = str(directory.resolve()).encode(errors="replace").decode()
-    return ApplicationOrigin(directory=printable, repository=repository, dockerfile=dockerfile_name(dockerfile))
+    return ApplicationOrigin(directory=printable, repository=repository)
 
 
 def commit_id(directory: Path) -> str:

@@ -11,9 +11,11 @@ import click
 from msgspec.structs import replace
 
 from orchestr8 import limits
+from orchestr8.api.application import ApplicationSource, ComposeOptions
 from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, PREVIEWS_MAX, FollowRequest, GitBuild, GitLocation
 from orchestr8.applications.objects import ApplicationOrigin, ApplicationVolume, DeployOptions
+from orchestr8.applications.origin import dockerfile_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
@@ -25,17 +27,20 @@ from orchestr8.cli.deployment.branch import follow_branch, is_git_url, parse_sec
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.deployment.env_files import with_env_files
 from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
+from orchestr8.cli.deployment.lookup import ApplicationLookup, directory_name, is_project
 from orchestr8.cli.deployment.origin import commit_id, directory_origin
+from orchestr8.cli.deployment.source_options import remembered_options, upload_source
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.cli.sources import default_source_name
-from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.compose.objects import object_name
 
 _BUILD_OPTIONS = ("build_arg", "build_secret", "target")
 _BRANCH_OPTIONS = ("branch", "path", "secret", "every", "previews", "max_previews")
-_REMOVABLE_FROM_BRANCH = ("branch", "path", "secret", "dockerfile", "target", "previews")
+_REMOVABLE = ("release_command", "dockerfile", "target", "service")
+_REMOVABLE_FROM_BRANCH = ("branch", "path", "secret", "previews")
+_REMOVABLE_LISTS = ("build_arg", "build_secret", "file", "profile", "env_file")
 _CONTAINER_OPTIONS = (
     "env",
     "env_from",
@@ -119,7 +124,9 @@ Examples:
 )
 @click.option("--target", metavar="STAGE", help="Stage of the Dockerfile to build; default: the last one.")
 @click.option("--no-cache", is_flag=True, help="Build every step again, with the newest base images.")
-@click.option("--local", is_flag=True, help="Build with this computer's Podman or Docker instead of on a node.")
+@click.option(
+    "--local/--no-local", default=None, help="Build with this computer's Podman or Docker instead of on a node."
+)
 @click.option("--branch", metavar="BRANCH", help="With a URL, the branch to follow; default: the repository's.")
 @click.option("--path", metavar="SUBDIR", help="With a URL, the directory to build; default: the root.")
 @click.option("--secret", metavar="SECRET", help="With a URL, the Secret with git credentials, as for `source add`.")
@@ -146,15 +153,15 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
     """Build a directory or branch and serve it over HTTPS.
 
     A node builds the Dockerfile, so you need no registry or container engine. If the directory has a Compose file, its
-    services are deployed instead. Run the command again for a rolling update. Omitted settings are kept, but repeat
-    --name, --namespace and the build options.
+    services are deployed instead. Run the command again for a rolling update. Omitted options are kept, and an empty
+    value removes a build, Compose or git option.
 
     With the URL of a git repository, the cluster releases each new commit of the branch, until you run
-    `orchestr8 source remove NAME`. It also keeps the git and build options; an empty value removes one.
+    `orchestr8 source remove NAME`.
     """
     wait_seconds, image = duration_seconds(timeout), options["image"]
     url, directory = (location, None) if isinstance(location, str) else ("", location)
-    may_be_empty = ("release_command", *(_REMOVABLE_FROM_BRANCH if url else ()))
+    may_be_empty = (*_REMOVABLE, *(_REMOVABLE_FROM_BRANCH if url else ()))
     for name in (name for name, value in options.items() if value == "" and name not in may_be_empty):
         raise click.UsageError(f"{_flag(name)} must not be empty")
     options["host"] = parse_hosts(options["host"], options["redirect"])
@@ -162,35 +169,61 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
         _deploy_branch(cluster, sender, url, options, wait_seconds)
         return
     _refuse(options, _BRANCH_OPTIONS, "a directory or an image: specify the URL of a git repository")
-    if options["file"]:
+    if any(options["file"]):
         _refuse(options, ("image", "dockerfile"), "a Compose file")
     elif (directory is None) == (image is None):
         raise click.UsageError("specify either a directory, such as `.`, a git URL or --image")
-    has_compose_file = directory and any((directory / each).is_file() for each in COMPOSE_FILE_NAMES)
-    if options["file"] or (has_compose_file and not options["dockerfile"]):
+    if image is None:
+        _deploy_directory(cluster, sender, directory, options, wait_seconds)
+        return
+    _refuse(options, ("service", "profile"), "a single container")
+    _refuse(options, ("dockerfile", *_BUILD_OPTIONS, "no_cache", "local"), "--image")
+    request = _release_request(
+        cluster, object_name(container_name_for(image)), _image_origin(image), options, wait_seconds
+    )
+    deploy_application(
+        cluster, sender, replace(request, source=ApplicationSource(image=image)), None, options["deleted_data"]
+    )
+
+
+def _deploy_directory(
+    cluster: Cluster, sender: ChangeSender, given: Path | None, options: dict[str, Any], wait_seconds: float
+) -> None:
+    directory = given or Path(next(filter(None, options["file"]))).parent
+    origin = directory_origin(directory)
+    lookup = ApplicationLookup(cluster, directory, origin, options)
+    if app := lookup.find():
+        cluster.namespace = app.namespace
+        options |= remembered_options(cluster, app, directory, options)
+    if app and lookup.is_decided(app):
+        options["name"], cluster.explicit_namespace = app.given_name, app.namespace
+    if not sender.is_dry and (app is None or lookup.is_default(app)):
+        lookup.record()
+    env_files = options["env_file"]
+    options |= {name: tuple(filter(None, options[name])) for name in _REMOVABLE_LISTS}
+    options["local"] = bool(options["local"])
+    if is_project(directory, options):
         from orchestr8.cli.deployment.compose import ProjectOptions, deploy_project
 
         _refuse(options, _CONTAINER_OPTIONS, "a Compose file: set it in that file, or add --dockerfile Dockerfile")
         chosen = ProjectOptions(**{field.name: options[field.name] for field in dataclasses.fields(ProjectOptions)})
-        deploy_project(cluster, sender, directory, chosen, wait_seconds)
+        deploy_project(cluster, sender, given, chosen, wait_seconds)
         return
     _refuse(options, ("service", "profile"), "a single container")
-    if directory is None:
-        _refuse(options, ("dockerfile", *_BUILD_OPTIONS, "no_cache", "local"), "--image")
-    default_name = object_name(
-        Path(os.path.normpath(directory.absolute())).name if directory else container_name_for(image)
+    origin = replace(origin, dockerfile=dockerfile_name(options["dockerfile"]))
+    request = _release_request(
+        cluster, directory_name(directory), origin, options | {"env_file": env_files}, wait_seconds
     )
-    origin = directory_origin(directory, options["dockerfile"]) if directory else _image_origin(image)
-    request = _release_request(cluster, default_name, origin, options, wait_seconds)
-    source = _build_request(request.application.name, directory, options) if directory else None
-    request = replace(request, change_cause=describe_commit(directory) if directory else "")
-    deploy_application(cluster, sender, request, source, options["deleted_data"])
+    build = _build_request(request.application.name, directory, options)
+    source = upload_source(directory, origin, options, build.name)
+    request = replace(request, source=source, change_cause=describe_commit(directory))
+    deploy_application(cluster, sender, request, build, options["deleted_data"])
 
 
 def _deploy_branch(
     cluster: Cluster, sender: ChangeSender, url: str, options: dict[str, Any], wait_seconds: float
 ) -> None:
-    _refuse(options, ("image", "local", "file", "service", "profile"), "a git URL, which the cluster builds")
+    _refuse(options, ("image", "local"), "a git URL, which the cluster builds")
     if sender.is_dry:
         raise click.UsageError("--dry-run does not apply to a git URL: preview a checkout with `orchestr8 deploy DIR`")
     every = options["every"] and int(duration_seconds(options["every"]))
@@ -215,6 +248,9 @@ def _deploy_branch(
         if options["previews"]:
             first, *others = [*filter(None, options["previews"])] or [""]
             chosen |= {"previews": first, "other_previews": tuple(others)}
+        if options["file"] or options["profile"] or options["service"]:
+            service = options["service"] or ""
+            chosen["compose"] = ComposeOptions(files=options["file"], profiles=options["profile"], service=service)
         follow_branch(cluster, FollowRequest(location=location, release=request, build=build, **chosen))
 
     deploy_application(cluster, sender, request, None, options["deleted_data"], release)
@@ -242,7 +278,7 @@ def _release_request(
         is_name_implied=not options["name"],
     )
     return ReleaseRequest(
-        application=with_env_files(app, options["env_file"]),
+        application=with_env_files(app, [each or os.devnull for each in options["env_file"]]),
         release_command=options["release_command"] and options["release_command"].strip(),
         timeout_seconds=wait_seconds,
     )
