@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from orchestr8.api.apply.last_applied import KUBECTL, LAST_APPLIED, with_last_applied
-from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.api.apply.server_side import user_content
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
@@ -211,7 +211,7 @@ class _Attempt:
 
     def _result(self, response: ApiResponse, live: Object | None) -> ApplyResult:
         value = response.json()
-        verb = "unchanged" if _user_content(value) == _user_content(live) else "configured"
+        verb = "unchanged" if user_content(value) == user_content(live) else "configured"
         if response.code == 201:
             verb = "created"
         return ApplyResult(verb, value, (*response.warnings, *self._warnings))
@@ -290,14 +290,3 @@ class _Attempt:
             "import": self._is_import,
         }
         return self._api.request(method, with_query(path, query), body, content_type=content_type)
-
-
-def _user_content(value: Object | None) -> Object:
-    """Return the user-written part of an object, without managedFields and what controllers add."""
-    if value is None:
-        return {}
-    metadata = value["metadata"]
-    annotations = {key: text for key, text in (metadata.get("annotations") or {}).items() if key != DEPLOYMENT_REVISION}
-    written = {name: metadata.get(name) for name in ("labels", "finalizers", "ownerReferences")}
-    fields = {name: item for name, item in value.items() if name not in ("metadata", "status")}
-    return {**fields, "metadata": {**written, "annotations": annotations}}
