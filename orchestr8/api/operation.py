@@ -147,7 +147,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``revision`` is the store's revision at the last write, which reveals a later restore of the cluster's state.
     ``arrival`` is the revision at the request, which orders the operations that wait. ``uses`` is set while the
     operation holds what it has declared (master/operations/arbiter.py).
-    ``stops_target`` is set if a release scales its Deployment to zero for the release command.
+    ``stops_target`` is set if a release scales its Deployment, ``main_workload``, to zero for the release command.
     ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` separates the requester's later revocations from earlier ones. It is not part of
@@ -173,6 +173,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     committed: bool = False
     state: Any = None
     stops_target: bool = False
+    main_workload: str = ""
     change_cause: str = ""
     arrival: int = 0
     uses: tuple[Use, ...] | None = None
@@ -209,6 +210,11 @@ class Operation(msgspec.Struct, frozen=True):
     def id(self) -> str:
         """Return a short word that identifies the operation in the locks that it holds."""
         return self.obj.metadata.uid.rpartition("-")[2]
+
+    @property
+    def stopped_deployment(self) -> str:
+        """Return the Deployment that a release scales to zero, or "". Version 0.2 names it only in the target."""
+        return (self.status.main_workload or self.spec.target.rpartition("/")[2]) if self.status.stops_target else ""
 
     @property
     def is_automatic(self) -> bool:

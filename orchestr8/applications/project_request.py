@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from orchestr8.api.images.builds import BuildParams, ImageDetails
 from orchestr8.applications.databases.objects import DatabaseRequest
+
+BUNDLE_PART = "orchestr8.io/bundle-part"  # the type of a Secret
+BUNDLE_PARTS_MAX = 16
 
 
 class _Fields(
@@ -71,13 +74,17 @@ class ProjectRequest(_Fields, frozen=True):
     """A project as a ``bundle`` (compose/bundle.py), or as pasted ``text`` with the ``variables`` of its .env file.
 
     ``service`` receives the requests for the host names. With ``up``, the project is updated as Docker would do it:
-    without rolling updates, a check of the site or an undo.
+    without rolling updates, a check of the site or an undo. A large bundle is in the Secrets ``bundle_parts``, because
+    an operation is rewritten every second. ``image_volumes`` has the VOLUME paths of images that need no inspection.
     """
 
     name: str
     bundle: bytes = b""
+    bundle_parts: Annotated[tuple[str, ...], msgspec.Meta(max_length=BUNDLE_PARTS_MAX)] = ()
+    bundle_digest: str = ""
     text: str = ""
     variables: str = ""
     builds: dict[str, ServiceBuild] = {}
     service: str = ""
+    image_volumes: dict[str, tuple[str, ...]] = {}
     up: UpOptions | None = None

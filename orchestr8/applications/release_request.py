@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import ApplicationSource
 from orchestr8.api.images.builds import ImageDetails
-from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.well_known import CHANGE_CAUSE, RESTART_POLICY
 from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import DatabaseRequest
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
-from orchestr8.applications.objects import DeployOptions, Document, check_application, set_annotation
-from orchestr8.applications.project_request import PendingBuild, ProjectRequest
+from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, check_application, set_annotation
+from orchestr8.applications.project_request import PendingBuild, ProjectRequest, UpOptions
 from orchestr8.applications.update import (
     CLAIM,
     change_warnings,
@@ -63,6 +63,19 @@ class ReleaseRequest(
     release_command: _Text | None = None
     change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""
     timeout_seconds: Annotated[float, msgspec.Meta(ge=0, le=7 * 86_400)] = 300.0
+
+    @property
+    def up(self) -> UpOptions | None:
+        return self.project.up if self.project else None
+
+    @property
+    def pending_builds(self) -> list[PendingBuild]:
+        services = self.project.builds.values() if self.project else ()
+        return list(filter(None, (self.build, *(each.pending for each in services))))
+
+    @property
+    def is_for_container(self) -> bool:
+        return self.project is None and self.database is None
 
 
 class ReleaseResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -124,7 +137,7 @@ def release_command_of(deployment: Document | None) -> str:
 def command_pod(deployment: Document, name: str) -> Document:
     """Return a pod that runs the release command once, with the Deployment's image, variables and volumes.
 
-    It has none of the Deployment's labels, so no Service sends it requests.
+    It has none of the labels that the Deployment selects, so no Service sends it requests.
     """
     template, command = copy.deepcopy(deployment["spec"]["template"]), release_command_of(deployment)
     container = copy.deepcopy(main_container(deployment))
@@ -135,6 +148,13 @@ def command_pod(deployment: Document, name: str) -> Document:
     container["command"] = [re.sub(r"\$(?=[$(])", "$$", each) for each in words]
     spec = {key: value for key, value in template["spec"].items() if key != "readinessGates"}
     metadata = {"name": name, "annotations": template["metadata"].get("annotations", {})}
+    if APPLICATION_LABEL not in (labels := template["metadata"]["labels"]):
+        # A Compose service keeps the labels of its networks. Its rules for restarts and spreading are for servers.
+        metadata["labels"] = {
+            key: labels[key] for key in labels if key not in deployment["spec"]["selector"]["matchLabels"]
+        }
+        metadata["annotations"].pop(RESTART_POLICY, None)
+        spec.get("affinity", {}).pop("podAntiAffinity", None)
     spec |= {"containers": [container], "restartPolicy": "Never"}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
 
@@ -11,6 +14,8 @@ import msgspec
 from orchestr8 import __version__
 from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
 from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import ReleasePreview
+from orchestr8.applications.project_request import BUNDLE_PART, BUNDLE_PARTS_MAX
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
@@ -18,12 +23,13 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
 from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
-from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.programs import run_program
 from orchestr8.util.terminal_text import sanitized
 
 RELEASES_PATH = "/orchestr8/v1/app-releases"
 _MAX_MASTERS = 7
+_INLINE_BYTES, _PART_BYTES = 96_000, 1_000_000
 _GIT_SECONDS = 10
 _UNCOMMITTED = " (with uncommitted changes)"
 
@@ -34,8 +40,8 @@ def find_releasing_master(cluster: Cluster) -> None:
     while cluster.api.server not in tried and len(tried) < _MAX_MASTERS:
         tried.add(cluster.api.server)
         try:
-            cluster.api.get(f"{RELEASES_PATH}/{quote(cluster.namespace)}")
-            return
+            if cluster.api.get(f"{RELEASES_PATH}/{quote(cluster.namespace)}?plans=true").get("plans"):
+                return
         except (NotFound, Forbidden) as error:
             # An earlier master denies unknown paths.
             if isinstance(error, Forbidden) and RELEASES_PATH not in error.message:
@@ -44,14 +50,48 @@ def find_releasing_master(cluster: Cluster) -> None:
     raise Failure(
         f"nothing was deployed, because no master at {', '.join(sorted(tried))} has been upgraded to {__version__} yet",
         "upgrade the masters with `orchestr8 upgrade FILE`, or wait for a running upgrade with `orchestr8 upgrade`. "
-        "Until then, the masters' own version of `orchestr8 deploy` works",
+        "Until then, the masters' own version of the command works",
         UNREACHABLE,
     )
 
 
 def run_release(cluster: Cluster, request: ReleaseRequest) -> None:
-    result = run_with_progress(cluster, f"{RELEASES_PATH}/{quote(cluster.namespace)}", msgspec.to_builtins(request), "")
+    with _request_body(cluster, request) as body:
+        result = run_with_progress(cluster, f"{RELEASES_PATH}/{quote(cluster.namespace)}", body, "")
     print_site(cluster, result)
+
+
+def preview_release(cluster: Cluster, request: ReleaseRequest, *, diff: bool = False) -> ReleasePreview:
+    path = f"/orchestr8/v1/deploy-plan/{quote(cluster.namespace)}/release?diff={str(diff).lower()}"
+    with _request_body(cluster, request) as body:
+        return msgspec.convert(cluster.api.request("POST", path, body).json(), ReleasePreview)
+
+
+@contextlib.contextmanager
+def _request_body(cluster: Cluster, request: ReleaseRequest) -> Iterator[Document]:
+    """Put a large bundle into Secrets meanwhile. If the client is lost, the operation deletes them."""
+    if (project := request.project) is None or len(project.bundle) <= _INLINE_BYTES:
+        yield msgspec.to_builtins(request)
+        return
+    if len(project.bundle) > BUNDLE_PARTS_MAX * _PART_BYTES:
+        limit = f"{BUNDLE_PARTS_MAX * _PART_BYTES // 10**6} MB"
+        raise Failure(f"the files to copy exceed {limit}", "put them in an image, or mount them with --bind-node")
+    path, names = f"/api/v1/namespaces/{quote(cluster.namespace)}/secrets", list[str]()
+    try:
+        for start in range(0, len(project.bundle), _PART_BYTES):
+            data = {"part": base64.b64encode(project.bundle[start : start + _PART_BYTES]).decode()}
+            secret = {"metadata": {"generateName": "compose-upload-"}, "type": BUNDLE_PART, "data": data}
+            names.append(cluster.api.request("POST", path, secret).json()["metadata"]["name"])
+        digest = hashlib.sha256(project.bundle).hexdigest()
+        parts = msgspec.structs.replace(project, bundle=b"", bundle_parts=tuple(names), bundle_digest=digest)
+        yield msgspec.to_builtins(msgspec.structs.replace(request, project=parts))
+    except KeyboardInterrupt:
+        names.clear()
+        raise
+    finally:
+        with contextlib.suppress(Orchestr8Error):
+            for name in names:
+                cluster.api.request("DELETE", f"{path}/{name}")
 
 
 def print_release(cluster: Cluster, name: str) -> None:

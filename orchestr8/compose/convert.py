@@ -51,6 +51,16 @@ class ConvertedProject:
     keys: list[Object]
 
     @property
+    def containers(self) -> dict[str, Object]:
+        """Return each service's container."""
+        specs = {
+            group.members: self.services[owner][-1]["spec"]["template"]["spec"] for owner, group in self.pods.items()
+        }
+        return {
+            name: each for names, spec in specs.items() for name, each in zip(names, spec["containers"], strict=True)
+        }
+
+    @property
     def objects(self) -> list[Object]:
         return [*self.claims, *self.keys, *(each for objects in self.services.values() for each in objects)]
 

@@ -2,23 +2,34 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.applications.health import use_health_check
 from orchestr8.applications.hosts import HostChange, updated_ingress
-from orchestr8.applications.objects import PORT_NAME, ROLLING_UPDATE, https_ingress, readiness_probes
+from orchestr8.applications.objects import (
+    PORT_NAME,
+    ROLLING_UPDATE,
+    https_ingress,
+    readiness_probes,
+    set_annotation,
+    split_hosts,
+)
+from orchestr8.applications.plan import object_key
+from orchestr8.applications.project_request import ProjectSettings
 from orchestr8.applications.update import writable_volumes
 from orchestr8.compose import values
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import annotation, service_of
-from orchestr8.compose.objects import PROJECT_LABEL, Object, filled, labels, new_object, object_name
+from orchestr8.compose.objects import Object, filled, labels, new_object, object_name
 from orchestr8.compose.project import Project, Service
 from orchestr8.errors import BadRequest, Conflict
 
 _BACKEND = "compose.orchestr8.io/backend"  # on the Ingress's Service: the Compose service that it selects
 _DECLARED = "compose.orchestr8.io/backend-ports"  # its ports in the file; the chosen port is kept until they change
+_FILE_HOSTS = "compose.orchestr8.io/file-hosts"  # the names in the file's x-orchestr8 key
 _PROXY_PORTS = (80, 443)
 
 
@@ -31,19 +42,32 @@ class Frontend:
     port: int
 
 
-def object_names(project: Project) -> dict[str, str]:
-    return dict.fromkeys(("Service", "NetworkPolicy", "Ingress"), object_name(project.name, "ingress"))
+def ingress_name(project: str) -> str:
+    """Return the name of the project's Ingress, and of its Service and NetworkPolicy."""
+    return object_name(project, "ingress")
 
 
-def belongs_to(project: Project, document: Object) -> bool:
-    """Return whether ``frontend_objects`` created the object."""
-    found = document["metadata"].get("labels") or {}
-    return found.get(PROJECT_LABEL) == labels(project.name)[PROJECT_LABEL] and not service_of(document)
+def backend_of(live: Object | None) -> str:
+    return annotation(live, _BACKEND) if live else ""
+
+
+def with_file_hosts(change: HostChange, settings: ProjectSettings, live: Object | None) -> HostChange:
+    """Add the host names of the file, and remove those that have left it. The command's options take precedence."""
+
+    def unless_named(hosts: Iterable[str], *others: str) -> Iterator[str]:
+        return (each for each in hosts if each not in (*change.served, *change.removed, *others))
+
+    earlier = split_hosts(annotation(live, _FILE_HOSTS)) if live else ()
+    return change._replace(
+        added=(*change.added, *unless_named(settings.hosts)),
+        redirected=(*change.redirected, *unless_named(settings.redirects)),
+        removed=(*change.removed, *unless_named(earlier, *settings.hosts, *settings.redirects)),
+    )
 
 
 def choose_frontend(project: Project, host: str, service: str, port: int | None, live: Object | None) -> Frontend:
     """Complete the user's choice from the ``live`` Service of an earlier run, or from the file. Raises BadRequest."""
-    earlier = annotation(live, _BACKEND) if live else ""
+    earlier = backend_of(live)
     if not (service := service or earlier):
         listening = [name for name, each in project.services.items() if _tcp_ports(each)] or list(project.services)
         on_http = [name for name in listening if any(map(uses_proxy_port, project.services[name].get("ports", ())))]
@@ -105,36 +129,40 @@ def use_rolling_updates(project: Project, frontend: Frontend | None, conversion:
 
 
 def frontend_objects(
-    project: Project,
-    conversion: ConvertedProject,
-    frontend: Frontend,
-    namespace: str,
-    hosts: HostChange,
-    live: Mapping[str, Object],
+    project: Project, conversion: ConvertedProject, frontend: Frontend, namespace: str
 ) -> list[Object]:
-    """Return the frontend's Service, NetworkPolicy and Ingress. Raises Conflict if a name is in use.
+    """Return the frontend's Service, NetworkPolicy and Ingress.
 
     They have no service label, so `compose up` leaves them alone and `compose down` deletes them.
     """
-    name, own = object_names(project)["Service"], labels(project.name)
-    for kind, document in live.items():
-        if not belongs_to(project, document):
-            raise Conflict(f"{kind} {name} already exists and was not created by deploy: choose another --name")
+    name, own = ingress_name(project.name), labels(project.name)
     selector = labels(project.name, _pod_owner(conversion, frontend.service))
     ports = [{"name": PORT_NAME, "port": _PROXY_PORTS[0], "protocol": "TCP", "targetPort": frontend.port}]
     declared = str(_tcp_ports(project.services[frontend.service]))
     # The proxies use their nodes' addresses, which no pod selector matches.
     allowed = [{"ports": [{"port": frontend.port, "protocol": "TCP"}]}]
-    objects = []
-    for kind, spec, recorded in (
-        ("Service", {"selector": selector, "ports": ports}, {_BACKEND: frontend.service, _DECLARED: declared}),
-        ("NetworkPolicy", {"podSelector": {"matchLabels": selector}, "ingress": allowed}, {}),
+    service = new_object("Service", name, own, spec={"selector": selector, "ports": ports})
+    hosts = ",".join((*project.settings.hosts, *project.settings.redirects))
+    service["metadata"]["annotations"] = filled(**{_BACKEND: frontend.service, _DECLARED: declared, _FILE_HOSTS: hosts})
+    policy = new_object("NetworkPolicy", name, own, spec={"podSelector": {"matchLabels": selector}, "ingress": allowed})
+    service["metadata"]["namespace"] = policy["metadata"]["namespace"] = namespace
+    return [service, policy, https_ingress(name, namespace, frontend.host, PORT_NAME, own)]
+
+
+def updated_object(new: Object, live: Object | None, hosts: HostChange) -> Object:
+    """Return one of ``frontend_objects`` with the user's edits of the live one. Raises Conflict if it is not ours."""
+    if live and (
+        service_of(live) or not new["metadata"]["labels"].items() <= live["metadata"].get("labels", {}).items()
     ):
-        base = live.get(kind) or new_object(kind, name, own, spec={})
-        added = filled(namespace=namespace, annotations=base["metadata"].get("annotations", {}) | recorded)
-        objects.append(base | {"metadata": base["metadata"] | added, "spec": base["spec"] | spec})
-    ingress = https_ingress(name, namespace, frontend.host, PORT_NAME, own)
-    return [*objects, updated_ingress(ingress, live.get("Ingress"), hosts)]
+        raise Conflict(
+            f"{' '.join(object_key(new))} already exists and was not created by deploy: choose another --name"
+        )
+    if new["kind"] == "Ingress":
+        return updated_ingress(new, live, hosts)
+    result = copy.deepcopy(live | {"spec": live["spec"] | new["spec"]} if live else new)
+    for name in (_BACKEND, _DECLARED, _FILE_HOSTS):
+        set_annotation(result, name, annotation(new, name))
+    return result
 
 
 def _pod_owner(conversion: ConvertedProject, service: str) -> str:

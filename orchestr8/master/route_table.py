@@ -6,11 +6,11 @@ import functools
 from collections.abc import Mapping
 
 from orchestr8.master.apiserver.deps import AdminRoute, OwnRoute
+from orchestr8.master.applications import preview as deploy_plan
 from orchestr8.master.applications import route as app_releases
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.clones import route as clones
 from orchestr8.master.dashboard import edit, join_token, live
-from orchestr8.master.dashboard.deploy import route as deploy_plan
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.databases import route as databases
 from orchestr8.master.drain import route as drains

@@ -53,7 +53,7 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
 
 
 def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run the work of threads in the event loop. A virtual clock would jump to a timeout while a real thread works."""
+    """Run the work of threads and the Compose converter in the event loop, or a virtual clock would jump meanwhile."""
 
     async def run_inline(work: Callable[..., object], *arguments: object, **_options: object) -> object:
         await trio.lowlevel.checkpoint()
@@ -61,6 +61,13 @@ def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
     monkeypatch.setattr("trio._path.run_sync", run_inline)  # trio.Path has its own reference
+
+    async def convert_inline(message: bytes, user: str) -> object:
+        return await run_inline(answer, message)
+
+    from orchestr8.compose.for_release import answer
+
+    monkeypatch.setattr("orchestr8.master.applications.planners.conversion.run_child", convert_inline)
 
 
 def _in_order_of_coming() -> Callable[[object], int]:

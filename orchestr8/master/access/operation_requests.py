@@ -25,7 +25,9 @@ from orchestr8.api.operation import (
     describe_release_conflict,
 )
 from orchestr8.api.operation_limits import too_long_texts
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.backup.key_sync import shared_key
+from orchestr8.compose.objects import PROJECT_LABEL, object_name
 from orchestr8.errors import Conflict, Invalid, TooManyRequests
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import account_uid
@@ -49,8 +51,12 @@ def unfinished_requests(view: View, namespace: str | None = None) -> list[Operat
 
 def deployment_operations(view: View, type_: str, namespace: str, name: str) -> list[Operation]:
     """Return a Deployment's unfinished operations of one type, starting with the one that is at work."""
-    wanted = type_, f"deployment/{name}"
-    found = (each for each in unfinished_requests(view, namespace) if (each.spec.type, each.spec.target) == wanted)
+    deployment, targets = view.get(Deployment, namespace, name), {f"deployment/{name}"}
+    if type_ == RELEASE and deployment is not None and (project := deployment.metadata.labels.get(PROJECT_LABEL)):
+        targets |= {f"{kind}/{object_name(project)}" for kind in ("application", "deployment")}  # the second is a push
+    found = (
+        each for each in unfinished_requests(view, namespace) if each.spec.type == type_ and each.spec.target in targets
+    )
     return sorted(found, key=lambda each: (not each.status.committed, each.obj.metadata.created_seconds))
 
 

@@ -53,7 +53,7 @@ async def wait_for_command(session: ReleaseSession) -> None:
         raise OperationFailed("the pod of the release command was deleted, so the command may not have finished")
     await _print_log(session, pod)
     if pod.status.phase != "Succeeded":
-        raise OperationFailed(f"the release command failed: {_describe_failure(pod)}")
+        raise OperationFailed(f"the release command failed: {describe_failure(pod)}")
 
 
 async def stop_command(session: ReleaseSession) -> None:
@@ -74,7 +74,7 @@ async def _print_log(session: ReleaseSession, pod: Pod) -> None:
     await session.print_log(log, "Log of the release command:", _LOG_LINES)
 
 
-def _describe_failure(pod: Pod) -> str:
+def describe_failure(pod: Pod) -> str:
     for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
         ended = status.state.terminated if status.state is not None else None
         if ended is not None and ended.reason == "StartError":

@@ -13,10 +13,13 @@ from orchestr8.applications.rollback import keep_deploy_options
 from orchestr8.store.view import View
 
 
-def has_served(view: View, deployment: Document) -> bool:
-    """Return whether the Deployment wants pods, and has a version that has served."""
-    is_available = deployment.get("status", {}).get("availableReplicas")  # an earlier release marks no ReplicaSet
-    return bool(deployment["spec"]["replicas"] and (is_available or _last_served_revision(view, deployment)))
+def has_served(view: View, workload: Document) -> bool:
+    """Return whether the workload wants pods, and has a version that has served."""
+    status = workload.get("status", {})
+    if workload["kind"] != "Deployment":
+        return bool(status.get("numberAvailable") or status.get("ready"))
+    is_available = status.get("availableReplicas")  # an earlier release marks no ReplicaSet
+    return bool(workload["spec"]["replicas"] and (is_available or _last_served_revision(view, workload)))
 
 
 def with_last_served_version(view: View, deployment: Document) -> Document:

@@ -6,7 +6,7 @@ A release gives up on a crashing pod sooner than `apply --wait`, where a pod may
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import trio
 
@@ -17,10 +17,14 @@ from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.stateful import ControllerRevision
 from orchestr8.applications.health import has_failed_health_check
+from orchestr8.applications.plan import ObjectKey
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.controllers.workloads.revisions import current_replica_set
+from orchestr8.master.controllers.workloads.revisions import REVISION_LABEL, current_replica_set
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.event_summaries import events_about
 from orchestr8.master.status.problems.cluster import pod_problem
@@ -39,16 +43,37 @@ _CLOSED_PORT = (
 )
 
 
-def replica_sets_of(view: View, deployment: Deployment, *, newest: bool) -> list[ReplicaSet]:
-    sets = [each for each in view.owned_by(deployment.metadata) if isinstance(each, ReplicaSet)]
-    return list(filter(None, [current_replica_set(deployment, sets)])) if newest else sets
+Workload = Deployment | DaemonSet | Job
 
 
-def pods_of(view: View, deployment: Deployment, *, newest: bool = False) -> list[Pod]:
-    """Return the Deployment's unfinished pods. With ``newest``, only those of its template that are not terminating."""
-    sets = replica_sets_of(view, deployment, newest=newest)
-    pods = (pod for each in sets for pod in view.owned_by(each.metadata) if isinstance(pod, Pod))
-    return [pod for pod in pods if not pod.has_finished and not (newest and pod.metadata.deletion_timestamp)]
+def find_workload(view: View, namespace: str, key: ObjectKey) -> Workload | None:
+    stored = view.stored(key[0], namespace, key[1])
+    return stored.obj if stored is not None and isinstance(stored.obj, Workload) else None
+
+
+def newest_replica_set(view: View, deployment: Deployment) -> ReplicaSet | None:
+    return current_replica_set(
+        deployment, [each for each in view.owned_by(deployment.metadata) if isinstance(each, ReplicaSet)]
+    )
+
+
+def newest_pods(view: View, workload: Workload) -> list[Pod]:
+    """Return the pods of the workload's present template that are not terminating, including finished ones."""
+    owner = newest_replica_set(view, workload) if isinstance(workload, Deployment) else workload
+    owned = view.owned_by(owner.metadata) if owner is not None else []
+    pods = [each for each in owned if isinstance(each, Pod) and not each.metadata.deletion_timestamp]
+    if not isinstance(workload, DaemonSet):
+        return pods
+    last = max(
+        (each for each in owned if isinstance(each, ControllerRevision)),
+        key=lambda each: each.revision or 0,
+        default=None,
+    )
+    if last is None or workload.status.observed_generation != workload.metadata.generation:
+        return []
+    return [
+        each for each in pods if each.metadata.labels.get(REVISION_LABEL) == last.metadata.labels.get(REVISION_LABEL)
+    ]
 
 
 def find_loaded_image(view: View, name: str) -> LoadedImage | None:
@@ -77,21 +102,32 @@ def is_backing_off(view: View, pod: Pod, now: dt.datetime) -> bool:
 class StartWatch:
     """Follows pods that should start. ``subject`` names them in messages, and ``hint`` is the default next step."""
 
-    def __init__(self, session: ReleaseSession, subject: str, hint: str, deployment: Deployment | None = None) -> None:
+    def __init__(
+        self,
+        session: ReleaseSession,
+        subject: str,
+        hint: str,
+        workload: Workload | None = None,
+        is_unhealthy: Callable[[Pod], bool] = lambda pod: False,
+    ) -> None:
+        self._is_unhealthy = is_unhealthy
         self._session, self._subject, self._hint = session, subject, hint
-        self._deployment = codec.to_builtins(deployment) if deployment is not None else None
+        self._deployment = codec.to_builtins(workload) if isinstance(workload, Deployment) else None
         self._may_read = session.may(Attributes("list", "", "pods", namespace=session.namespace))
         self._started = self._checked_at = self._since = trio.current_time()
         self._crashed_at: float | None = None
         self._problem: Problem | None = None
         self._has_warned = False
 
-    async def pause(self, pods: Sequence[Pod], state: str) -> None:
-        """Wait a moment, or raise OperationFailed. ``state`` describes the wait if no pod has a problem."""
+    async def pause(self, pods: Sequence[Pod], state: str, *, is_patient: bool = False) -> None:
+        """Wait a moment, or raise OperationFailed. ``state`` describes the wait if no pod has a problem.
+
+        With ``is_patient``, a crash does not count against the pod.
+        """
         session, now = self._session, trio.current_time()
         if now - self._checked_at >= _CHECK_SECONDS or session.is_overdue:
             self._diagnose(pods, now)
-        problem = self._problem
+        problem, self._crashed_at = self._problem, None if is_patient else self._crashed_at
         if session.is_overdue or self._is_hopeless(now):
             if problem is not None and (log := problem.log or self._unhealthy_log(problem, pods)) is not None:
                 await session.print_log(log, f"Last log lines of {log.pod}:", EXCERPT_LINES)
@@ -148,8 +184,10 @@ class StartWatch:
         """Report a container that has used up its HEALTHCHECK's retries, or that was killed for a probe."""
         events, now = events_about(self._session.view, pod.metadata.uid), self._session.deps.clock.now()
         is_unhealthy = self._deployment and has_failed_health_check(self._deployment, [codec.to_builtins(pod)], now)
-        if not is_unhealthy and not any(
-            each.reason == "Killing" and "probe" in (each.message or "") for each in events
+        if (
+            not is_unhealthy
+            and not self._is_unhealthy(pod)
+            and not any(each.reason == "Killing" and "probe" in (each.message or "") for each in events)
         ):
             return None
         failures = [each for each in events if each.reason == _UNHEALTHY]

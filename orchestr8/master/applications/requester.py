@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+
+import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import Removal, object_key
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.compose.objects import object_name
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.store.view import View
 
@@ -34,6 +42,10 @@ class RequesterApi:
     def view(self) -> View:
         return self.deps.store.view()
 
+    @property
+    def has_namespace(self) -> bool:
+        return self.view.get(Namespace, "", self.namespace) is not None
+
     def warn(self, *warnings: str) -> None:
         self.warnings |= dict.fromkeys(warnings)
 
@@ -45,6 +57,10 @@ class RequesterApi:
 
     async def find(self, kind: str, name: str) -> Document | None:
         return await self.client.find(self.target(kind, name))
+
+    async def find_each(self, names: Mapping[str, str]) -> dict[str, Document]:
+        """Return the objects that exist. The argument and the result are keyed by kind."""
+        return {kind: found for kind, name in names.items() if (found := await self.find(kind, name)) is not None}
 
     async def list_objects(self, kind: str, **query: str) -> list[Document]:
         target = self.target(kind)
@@ -60,6 +76,30 @@ class RequesterApi:
             self.warn(*self.client.warnings)
         return written
 
+    async def validate(self, document: Document) -> Document:
+        """Return the object with its defaults. Its status may change meanwhile, so the version is not checked."""
+        if "resourceVersion" not in (metadata := document["metadata"]):
+            return await self.write(document, dry_run=True)
+        latest = document | {"metadata": {key: value for key, value in metadata.items() if key != "resourceVersion"}}
+        return await self.client.request("PUT", self.target(*object_key(document)), latest, dryRun="All")
+
+    async def delete(self, removal: Removal, *, dry_run: bool = False) -> bool:
+        """Return False if the object is already gone. A workload stays until its pods are."""
+        stored = self.view.stored(removal.kind, self.namespace, removal.name)
+        if stored is None or stored.obj.metadata.uid != removal.uid:
+            return False
+        options = {
+            "propagationPolicy": "Foreground" if removal.kind in WORKLOAD_KINDS else "Background",
+            "preconditions": {"uid": removal.uid},
+            "dryRun": ["All"] if dry_run else [],
+        }
+        try:
+            await self.client.request("DELETE", self.target(removal.kind, removal.name), options)
+        except RequestRejected as error:
+            if error.status != 404:
+                raise
+        return True
+
     async def change(self, kind: str, name: str, change: Callable[[Document], Document]) -> None:
         """Change an object if it exists, and start again after a concurrent change."""
         for remaining in reversed(range(WRITE_ATTEMPTS)):
@@ -70,3 +110,13 @@ class RequesterApi:
             except RequestRejected as error:
                 if error.status != 409 or not remaining:
                     raise
+
+
+def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> ReleaseRequest:
+    """Return the request for the namespace of the path. Raises Forbidden unless the caller may deploy there."""
+    name = object_name(request.project.name) if request.project and request.project.name else request.application.name
+    if not call.may(Attributes("update", "apps", "deployments", namespace=namespace, name=name)):
+        call.require(Attributes("create", "apps", "deployments", namespace=namespace))
+    return msgspec.structs.replace(
+        request, application=msgspec.structs.replace(request.application, name=name, namespace=namespace)
+    )

@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/app-releases, through which `deploy` and the dashboard release an application.
 
-    GET  app-releases/NAMESPACE                     {} if this master and the leader run releases
+    GET  app-releases/NAMESPACE[?plans=true]        succeeds if this master and the leader run releases
     POST app-releases/NAMESPACE   ReleaseRequest    start the operation and follow it (master/operations/route.py)
     PUT  app-releases/NS/NAME     FollowRequest     release each new commit of a branch; returns the git source
 
@@ -12,7 +12,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from orchestr8 import __version__
-from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
@@ -23,11 +22,13 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.applications.requester import authorized_request
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.operations.concealment import conceal, wait_for_key
 from orchestr8.master.operations.route import operation_spec, start_operation
 
-_WITHOUT_RELEASES = "0.1."  # the versions whose leader ignores the operation
+_WITHOUT_RELEASES = ("0.1.",)  # the versions whose leader ignores the operation
+_WITHOUT_PLANS = ("0.1.", "0.2.0")  # the versions whose leader knows only the fields of a single container
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -36,9 +37,9 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         raise NotFound(NO_SUCH_RESOURCE)
     namespace = call.rest[0]
     call.require_any("create", "update")
-    await _check_leader(deps)
+    await _check_leader(deps, _WITHOUT_PLANS if call.request.query.flag("plans") else _WITHOUT_RELEASES)
     if method == "GET":
-        return json_response({})
+        return json_response({"plans": True})
     if method == "PUT":
         following = call.request.json(FollowRequest)
         named = replace(following.release, application=replace(following.release.application, name=call.rest[1]))
@@ -46,8 +47,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         return json_response(await follow_branch(deps, call.identity, following))
     request = await _checked(deps, call, call.request.json(ReleaseRequest))
     view = deps.store.view()
-    builds = [each.pending for each in request.project.builds.values()] if request.project else [request.build]
-    for build in filter(None, builds):
+    for build in request.pending_builds:
         check_may_build(call.identity, view, namespace)
         if build.params.secrets:
             raise BadRequest("build secrets are never stored: build the image first, and release its name")
@@ -59,21 +59,21 @@ async def _checked(
     deps: FeatureDeps, call: Call, request: ReleaseRequest, *, is_built_later: bool = False
 ) -> ReleaseRequest:
     """Return the request for the namespace of the path, once it is authorized and valid."""
-    app = replace(request.application, namespace=call.rest[0])
-    if not call.may(Attributes("update", "apps", "deployments", namespace=app.namespace, name=app.name)):
-        call.require(Attributes("create", "apps", "deployments", namespace=app.namespace))
-    check_request(replace(request, application=app), is_built_later=is_built_later)
+    request = authorized_request(call, request, call.rest[0])
+    check_request(request, is_built_later=is_built_later)
+    if not request.is_for_container or request.source or request.deleted_data != "ignore":
+        await _check_leader(deps, _WITHOUT_PLANS)
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
-    return replace(request, application=app)
+    return request
 
 
-async def _check_leader(deps: FeatureDeps) -> None:
+async def _check_leader(deps: FeatureDeps, too_old: tuple[str, ...]) -> None:
     """Raise OlderMasters if the leader, which an upgrade restarts last, would never start the release."""
     described = await deps.masters.describe()
     leader = described["leader"]
     version = next((each.get("version", "") for each in described["masters"] if each["name"] == leader), "")
-    if version != __version__ and version.startswith(_WITHOUT_RELEASES):
+    if version != __version__ and version.startswith(too_old):
         raise OlderMasters(
             f"nothing was deployed, because the leader, {leader}, still runs version {version}. "
             "Finish the upgrade with `orchestr8 upgrade`, or first make an upgraded master the leader: "

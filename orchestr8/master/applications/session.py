@@ -8,8 +8,9 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
-from orchestr8.api.operation import NOTE, POD_LOG, WARNING, ReleaseParameters
+from orchestr8.api.operation import NOTE, POD_LOG, RESULT, WARNING, ReleaseParameters
 from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import ObjectKey
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
@@ -69,6 +70,10 @@ class ReleaseSession(RequesterApi):
     def warn(self, *warnings: str) -> None:
         self.run.print(WARNING, *(each for each in dict.fromkeys(warnings) if each not in self.warnings))
         super().warn(*warnings)
+
+    def print_change(self, key: ObjectKey, verb: str) -> None:
+        kind = ".".join(filter(None, (key[0].lower(), self.target(key[0]).kind.group)))
+        self.run.print(RESULT, f"{kind}/{key[1]} {verb}")
 
     async def print_log(self, source: CrashLog, title: str, tail_lines: int) -> None:
         query = {

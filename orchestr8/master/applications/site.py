@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 import msgspec
 import trio
 
@@ -12,10 +10,13 @@ from orchestr8.api.operation import NOTE, TIMED_OUT, WORK_FAILED
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications import site_check
-from orchestr8.applications.objects import Document
+from orchestr8.applications.hosts import HostChange, main_host, opened_hosts
+from orchestr8.applications.objects import APPLICATION_LABEL, Document
 from orchestr8.applications.site_check import ProxyResult, SiteObstacle
+from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import NAMESPACE, controller
@@ -30,35 +31,55 @@ _POLL_SECONDS = 0.1
 _SERVER_ERROR_SECONDS = 3.0  # an old pod may still receive a request, and an application may be warming up
 
 
-async def enable_ingress(session: ReleaseSession) -> None:
-    target = session.target("ClusterSettings", "cluster")
+async def enable_ingress(api: RequesterApi, **query: str) -> None:
+    target = api.target("ClusterSettings", "cluster")
     try:
-        await session.client.request("PATCH", target, site_check.ENABLE_INGRESS, MERGE_PATCH)
+        await api.client.request("PATCH", target, site_check.ENABLE_INGRESS, MERGE_PATCH, **query)
     except RequestRejected as error:
         raise (site_check.ingress_is_disabled() if error.status == 403 else error) from None
-    session.run.print(NOTE, site_check.INGRESS_ENABLED)
 
 
-class ReleaseSite:
-    """A host name of the application, whose Ingress has the application's name."""
+async def read_host_report(api: RequesterApi, host: str) -> Document:
+    permission = Attributes("list", "networking.k8s.io", "ingresses", namespace=api.namespace)
+    authorization.check(api.identity, permission, api.view)
+    await warm_up(controller.warm_caches, api.view, api.deps.clock)
+    return dict(msgspec.to_builtins(host_report(api.view, api.namespace, host, api.deps.clock.now(), api.identity)))
 
-    def __init__(self, session: ReleaseSession, host: str) -> None:
-        self._session, self._host, self._ingress = session, host, session.name
-        self._old_failures: list[Document] = []
 
-    async def check(self, guards: Collection[str]) -> Document:
-        """Check that the host name is free, and return its report."""
-        report = await self.report()
-        site_check.check_host_is_free(report, self._host, self._ingress, guards)
-        self._old_failures = await self._certificate_failures()
-        return report
+class ReleaseSites:
+    """The host names of the application's Ingress. ``check`` sets ``host`` to the main one, if there is any."""
 
-    async def wait_until_served(self) -> tuple[Document, str]:
+    def __init__(self, api: RequesterApi, ingress: str) -> None:
+        self._api, self._ingress = api, ingress
+        self._old_failures: dict[str, list[Document]] = {}
+        self.host, self.is_new, self.needs_ingress = "", False, False
+
+    async def check(self, change: HostChange) -> None:
+        """Raise Conflict unless the names are free, and as restricted as the present one."""
+        ingress = await self._api.find("Ingress", self._ingress)
+        labels = ingress["metadata"].get("labels", {}) if ingress is not None else {}
+        ingress = ingress if labels.get(APPLICATION_LABEL) == self._ingress or PROJECT_LABEL in labels else None
+        self.host, opened = main_host(change, ingress), opened_hosts(change, ingress)
+        present = await read_host_report(self._api, main_host(HostChange(), ingress)) if opened else {}
+        for host in dict.fromkeys(filter(None, (*change.served, self.host))):
+            report = await read_host_report(self._api, host)
+            site_check.check_host_is_free(report, host, self._ingress, present["restricted"] if host in opened else ())
+            self._old_failures[host] = await self._certificate_failures(host)
+            if host == self.host:
+                self.is_new, self.needs_ingress = not report["issuer"], not report["enabled"]
+
+    async def open(self, session: ReleaseSession, change: HostChange) -> None:
+        await self.check(change)
+        if self.needs_ingress:
+            await enable_ingress(session)
+            session.run.print(NOTE, site_check.INGRESS_ENABLED)
+
+    async def wait_until_served(self, session: ReleaseSession, host: str) -> tuple[Document, str]:
         """Return the host's report, and the server error with which the application responds, or ""."""
-        session, previous, since = self._session, None, 0.0
+        previous, since = None, 0.0
         while True:
-            report, results = await self.report(), dict[str, ProxyResult]()
-            obstacle = await self._find_obstacle(report, results)
+            report, results = await read_host_report(session, host), dict[str, ProxyResult]()
+            obstacle = await self._find_obstacle(host, report, results)
             error = "" if obstacle else site_check.server_error(report, results)
             if error:
                 obstacle = SiteObstacle(error, "", _SERVER_ERROR_SECONDS)
@@ -75,31 +96,23 @@ class ReleaseSite:
             session.warn(f"the leader cannot reach {', '.join(unreachable)}, so the site was not tested there")
         return report, error
 
-    async def report(self) -> Document:
-        session, deps = self._session, self._session.deps
-        permission = Attributes("list", "networking.k8s.io", "ingresses", namespace=session.namespace)
-        authorization.check(session.run.requester, permission, session.view)
-        await warm_up(controller.warm_caches, session.view, deps.clock)
-        report = host_report(session.view, session.namespace, self._host, deps.clock.now(), session.run.requester)
-        return dict(msgspec.to_builtins(report))
-
-    async def _find_obstacle(self, report: Document, results: dict[str, ProxyResult]) -> SiteObstacle | None:
+    async def _find_obstacle(self, host: str, report: Document, results: dict[str, ProxyResult]) -> SiteObstacle | None:
         """Return what is still missing. If the site is requested, ``results`` receives the result from each node."""
-        session = self._session
+        api = self._api
         if obstacle := site_check.acceptance_obstacle(report, self._ingress):
             return obstacle
-        pods = proxies(session.view, node_proxies(cluster_settings(session.view).spec.ingress))
+        pods = proxies(api.view, node_proxies(cluster_settings(api.view).spec.ingress))
         if not report["addresses"]:
-            visible = pods if session.may(Attributes("list", "", "pods", namespace=NAMESPACE)) else []
-            problems = ((each, pod_problem(session.view, each, session.deps.clock.now())) for each in visible)
+            visible = pods if api.may(Attributes("list", "", "pods", namespace=NAMESPACE)) else []
+            problems = ((each, pod_problem(api.view, each, api.deps.clock.now())) for each in visible)
             return site_check.proxy_obstacle((pod.metadata.name, each.cause) for pod, each in problems if each)
         if not report["issuer"]:
-            failures = await self._certificate_failures()
-            return site_check.certificate_obstacle(report, self._host, self._ingress, failures, self._old_failures)
+            failures = await self._certificate_failures(host)
+            return site_check.certificate_obstacle(report, host, self._ingress, failures, self._old_failures[host])
 
         async def request(proxy: Pod) -> None:
             results[proxy.spec.node_name or ""] = await request_site(
-                session.deps, proxy, report["url"], report["certificate"]
+                api.deps, proxy, report["url"], report["certificate"]
             )
 
         async with trio.open_nursery() as nursery:
@@ -107,10 +120,10 @@ class ReleaseSite:
                 nursery.start_soon(request, proxy)
         return site_check.response_obstacle(report, self._ingress, dict(sorted(results.items())))
 
-    async def _certificate_failures(self) -> list[Document]:
-        session = self._session
-        if not session.may(Attributes("list", "", "events", namespace=session.namespace)):
+    async def _certificate_failures(self, host: str) -> list[Document]:
+        api = self._api
+        if not api.may(Attributes("list", "", "events", namespace=api.namespace)):
             return []
         about = f"involvedObject.kind=Ingress,involvedObject.name={self._ingress}"
         selector = f"{about},reason={site_check.CERTIFICATE_FAILED}"
-        return site_check.certificate_failures(await session.list_objects("Event", fieldSelector=selector), self._host)
+        return site_check.certificate_failures(await api.list_objects("Event", fieldSelector=selector), host)

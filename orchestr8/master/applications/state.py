@@ -7,11 +7,14 @@ import enum
 
 import msgspec
 
-from orchestr8.api.images.builds import ImageDetails
-from orchestr8.applications.facts import ImageFacts
+from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import ObjectKey
+from orchestr8.applications.restore_point import PlannedRestorePoint
+from orchestr8.master.applications.planners.base import PlanInputs
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
 class ReleaseStage(enum.IntEnum):
@@ -25,22 +28,26 @@ class ReleaseStage(enum.IntEnum):
     CHECKED = 6
 
 
-class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
+class ReleaseState(PlanInputs, frozen=True, kw_only=True):
     """It is stored encrypted, because ``random`` becomes a key.
 
     - ``previous``: the objects that the release updates, as they were before.
+    - ``restarted``: the workloads that get new pods.
+    - ``restored``: the earlier data that each new claim gets.
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
     - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
     - ``has_restore_point``: volumes were snapshotted, or that was attempted.
-    - ``template``: the pod template as it was written, which reveals a later change by another client.
+    - ``template``: the main pod template as it was written, which reveals a later change by another client.
     """
 
     stage: ReleaseStage = ReleaseStage.PLANNED
-    image: str
-    details: ImageDetails | None
-    image_facts: ImageFacts | None
-    random: str
+    main: str = ""
+    hosts: HostChange = HostChange()
     previous: list[Document]
+    created: list[ObjectKey] = []
+    restarted: list[ObjectKey] = []
+    restored: dict[str, EarlierData] = {}
+    restore_point: PlannedRestorePoint | None = None
     changes_pods: bool
     runs_command: bool
     stops_pods: bool
@@ -57,9 +64,20 @@ class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def load_state(session: ReleaseSession) -> ReleaseState:
-    return reveal(session.view, session.run.state(str), ReleaseState)
+    state, key = reveal(session.view, session.run.state(str), ReleaseState), ("Deployment", session.name)
+    if state.main or state.project or state.databases:
+        return state
+    return msgspec.structs.replace(  # a leader of version 0.2 has stored it
+        state,
+        main=session.name,
+        ingress=session.name,
+        hosts=HostChange.of(session.request.application),
+        restarted=[key] if state.changes_pods else [],
+        restore_point=PlannedRestorePoint(key, state.image) if state.runs_command else None,
+    )
 
 
 async def store_state(session: ReleaseSession, state: ReleaseState) -> None:
     """Store the state. The first call commits the operation."""
-    await session.run.commit(conceal(session.view, state, session.deps.names.uid()), lambda view: None)
+    text = conceal(session.view, state, session.deps.names.uid(), compress=state.project is not None)
+    await session.run.commit(text, lambda view: None)

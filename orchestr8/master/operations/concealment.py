@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hmac
 import io
+import zlib
 from typing import TypeVar
 
 import msgspec
@@ -18,6 +19,7 @@ from orchestr8.store.view import View
 
 T = TypeVar("T")
 _KEY_SECONDS, _POLL_SECONDS = 10.0, 0.1
+_COMPRESSED = b"x"  # the first byte of zlib's format, with which no JSON starts
 _NAME = "the content of the operation"
 
 
@@ -28,9 +30,13 @@ async def wait_for_key(store: ApiStore) -> None:
             await trio.sleep(_POLL_SECONDS)
 
 
-def conceal(view: View, value: object, nonce: str) -> str:
-    """Return the encrypted value. ``nonce`` must be unique, and hides whether two values are equal."""
+def conceal(view: View, value: object, nonce: str, *, compress: bool = False) -> str:
+    """Return the encrypted value. ``nonce`` must be unique, and hides whether two values are equal.
+
+    Masters of version 0.2 cannot read a compressed value.
+    """
     key, plain = _key(view), msgspec.json.encode(value)
+    plain = zlib.compress(plain) if compress else plain
     salt = hmac.digest(key, nonce.encode() + plain, "sha256")
     return base64.b64encode(b"".join(encryption.seal(key, salt, salt, [plain]))).decode()
 
@@ -39,7 +45,8 @@ def reveal(view: View, text: str, cls: type[T]) -> T:
     """Return the value that ``conceal`` encrypted. Raises CorruptState."""
     file = io.BytesIO(base64.b64decode(text))
     salt = encryption.header(file, _NAME)
-    return msgspec.json.decode(b"".join(encryption.unseal(_key(view), salt, file, _NAME)), type=cls)
+    plain = b"".join(encryption.unseal(_key(view), salt, file, _NAME))
+    return msgspec.json.decode(zlib.decompress(plain) if plain.startswith(_COMPRESSED) else plain, type=cls)
 
 
 def _key(view: View) -> bytes:

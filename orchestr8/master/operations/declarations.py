@@ -19,6 +19,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.engines import POSTGRES
@@ -26,6 +27,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL, claim_name
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import object_names
+from orchestr8.compose.objects import PROJECT_LABEL, object_name
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.state.object_state import pods_of
@@ -67,18 +69,28 @@ def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
 def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     """Until it commits, a release only builds and plans, which no edit can break."""
     scope, status = _Scope(view, operation), operation.status
-    target = scope.target()
+    services = [
+        each for each in scope.all_workloads if object_name(each.metadata.labels.get(PROJECT_LABEL, "")) == scope.name
+    ]
+    target = services or scope.target()
     claims = {name for each in target for name in _claims_of(each)}
     with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
         request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
-        if request.build is not None and not status.committed:
-            yield Use(NODE, request.build.node, NEEDS)
+        yield from (Use(NODE, each.node, NEEDS) for each in request.pending_builds if not status.committed)
     databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
     own_pods = pods_of(view, operation.obj)
-    forbids = ("delete",) if own_pods else ("delete", "spec")  # it keeps the changes from during its command
+    for job in view.list(Job, operation.namespace) if status.committed else ():  # it may be a migration
+        if object_name(job.metadata.labels.get(PROJECT_LABEL, "")) == scope.name:
+            own_pods += pods_of(view, job)
+    # A container keeps the changes from during its command.
+    forbids = ("delete",) if own_pods and not services else ("delete", "spec")
+    changed = {("Deployment", scope.name), *((each.kind, each.metadata.name) for each in services)}
     uses = [
-        Use("Deployment", scope.name, CHANGES, (*forbids, "start") if status.stops_target else forbids),
+        *(
+            Use(kind, name, CHANGES, (*forbids, "start") if name == operation.stopped_deployment else forbids)
+            for kind, name in sorted(changed)
+        ),
         *scope.followers(),
         *scope.claims(claims, NEEDS, "delete", starts_pods=True),
         *scope.workloads([each for each in databases if each not in target], NEEDS, "spec", "stop", "delete"),

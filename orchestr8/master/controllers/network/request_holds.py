@@ -27,13 +27,12 @@ from orchestr8.api.network.request_holds import (
     held_namespaces,
 )
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
-from orchestr8.api.operation import RELEASE
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import BUSY
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.master.access.operation_requests import deployment_operations
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.volume_rules.pod_volumes import is_pinned, volumes_of_pod
@@ -160,7 +159,7 @@ def _wants_pods(view: View, workload: Deployment | StatefulSet | DaemonSet | Rep
         return True
     # A release scales its Deployment to zero while the release command uses the volume.
     return isinstance(workload, Deployment) and any(
-        each.status.stops_target for each in deployment_operations(view, RELEASE, meta.namespace, meta.name)
+        each.stopped_deployment == meta.name for each in unfinished_requests(view, meta.namespace)
     )
 
 

@@ -34,6 +34,7 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet, ReplicaSetSpec
 from orchestr8.api.workloads.stateful import ControllerRevision, StatefulSet
 from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.master.controllers.workloads.workload_pods import with_controller
 from orchestr8.master.state.object_state import is_controlled_by
 from orchestr8.store.plan import Create, Remove, Update, Write
@@ -117,7 +118,7 @@ def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_
     annotations |= {
         name: text for name, text in deployment.metadata.annotations.items() if name not in NON_REVISION_ANNOTATIONS
     }
-    if replica_set.status.available_replicas and APPLICATION_LABEL in deployment.metadata.labels:
+    if replica_set.status.available_replicas and deployment.metadata.labels.keys() & {APPLICATION_LABEL, PROJECT_LABEL}:
         annotations[HAS_SERVED] = "true"  # a failed release returns to such a revision
     before = revision_number(replica_set)
     if before < number:

@@ -17,8 +17,8 @@ SITE_DOWN = "SiteDown"
 
 def stopped_applications(view: View, now: dt.datetime, namespace: str | None = None) -> Iterator[Problem]:
     for each in unfinished_requests(view, namespace):
-        name = each.spec.target.rpartition("/")[2]
-        deployment = view.get(Deployment, each.namespace, name) if each.status.stops_target else None
+        name = each.stopped_deployment
+        deployment = view.get(Deployment, each.namespace, name) if name else None
         if deployment is not None and not deployment.spec.replicas:
             cancel, follow = (operation_command(verb, each.name, each.namespace) for verb in ("cancel", "follow"))
             yield Problem(

@@ -1,12 +1,13 @@
-"""Tests of the route that plans the changes for the Deploy page."""
+"""Tests of the route that previews a release."""
 
 import pytest
 
 from orchestr8 import limits
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.apiserver.object_client import ObjectClient, path_of
+from orchestr8.master.applications import preview
+from orchestr8.master.applications.planners import conversion
 from orchestr8.master.dashboard import join_token
-from orchestr8.master.dashboard.deploy import compose_process, route
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import DEPLOYMENTS, deployment
 
@@ -17,7 +18,7 @@ WEB = {"name": "web", "image": "web:1", "port": 80}
 @pytest.fixture
 async def api():
     api = Api()
-    object.__setattr__(api.deps, "routes", {"deploy-plan": route.answer, "join-token": join_token.answer})
+    object.__setattr__(api.deps, "routes", {"deploy-plan": preview.answer, "join-token": join_token.answer})
     return api
 
 
@@ -70,11 +71,11 @@ async def test_unrelated_object_is_never_overwritten(api, path, form):
 @pytest.mark.slow
 async def test_size_and_cpu_time_of_a_project_are_limited(api, monkeypatch):
     assert (await api.call("POST", COMPOSE, project(" " * limits.ROUTE_BODY_BYTES))).status == 413
-    monkeypatch.setattr(compose_process, "CPU_SECONDS", 0.2)
+    monkeypatch.setattr(conversion, "CPU_SECONDS", 0.2)
     # Each service doubles the work, although the result is small.
     chain = "".join(f"  s{n + 1}: {{image: web, volumes_from: [s{n}, 's{n}:ro']}}\n" for n in range(35))
     answer = await api.call("POST", COMPOSE, {"name": "shop", "text": f"services:\n  s0: {{image: web}}\n{chain}"})
-    assert answer.status == 400 and "too large for the dashboard" in answer.value["message"]
+    assert answer.status == 400 and "too large to convert" in answer.value["message"]
 
 
 @pytest.mark.slow

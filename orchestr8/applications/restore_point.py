@@ -1,0 +1,37 @@
+"""Decide whether a release takes a restore point first, because its command or a Job may migrate the data. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from orchestr8.applications.plan import ObjectKey, PlannedWorkload, ReleasePlan, images_of
+
+
+class PlannedRestorePoint(msgspec.Struct, frozen=True):
+    """The point belongs to the running ``workload``. ``new_image`` is the one that migrates the data."""
+
+    workload: ObjectKey
+    new_image: str
+
+
+def choose_restore_point(
+    plan: ReleasePlan, restarted: Collection[ObjectKey], *, runs_command: bool
+) -> PlannedRestorePoint | None:
+    jobs = {key for key in restarted if key[0] == "Job"}
+    running = [key for key in plan.live if key[0] in ("Deployment", "DaemonSet")]
+    if not (jobs or runs_command) or not running:
+        return None
+
+    def new_images(workload: PlannedWorkload) -> list[str]:
+        return [each for each in images_of(workload.objects[-1]) if each not in images_of(plan.live.get(workload.key))]
+
+    def rank(workload: PlannedWorkload) -> tuple[bool, ...]:
+        """The user will roll back the main workload, or one that waits for the Job and gets a new image."""
+        waits = any(each.workload in jobs for each in workload.depends_on)
+        return workload.key in running, workload.key == plan.main_key, waits, bool(new_images(workload))
+
+    ranked = sorted(plan.workloads, key=rank, reverse=True)
+    image = next((image for each in ranked for image in new_images(each)), "")
+    return PlannedRestorePoint(ranked[0].key if ranked[0].key in running else running[0], image)

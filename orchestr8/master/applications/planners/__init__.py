@@ -1,0 +1,1 @@
+"""Turn a release's request into a plan (applications/plan.py). A planner changes nothing that serves."""

@@ -1,0 +1,226 @@
+"""Plan the release of a Compose project: build it, convert it, inspect its images, and convert it again."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import hashlib
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec.structs import replace
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.encoding import codec
+from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.applications.clone import WORKLOAD_KINDS
+from orchestr8.applications.objects import Document, annotations_of, set_annotation
+from orchestr8.applications.plan import ObjectKey, ReleasePlan, images_of, object_key
+from orchestr8.applications.project_request import BUNDLE_PART, ProjectRequest, UpOptions
+from orchestr8.applications.update import CLAIM
+from orchestr8.compose import frontend
+from orchestr8.compose.cluster_inputs import RECREATED, volume_paths
+from orchestr8.compose.convert import ConvertedProject
+from orchestr8.compose.file_versions import REVISION_KINDS, files_of_revisions
+from orchestr8.compose.for_release import ConversionRequest, ProjectConversion
+from orchestr8.compose.from_docker.traefik import ROUTE_LABEL
+from orchestr8.compose.inputs_digest import digest_of, recorded_key
+from orchestr8.compose.live import annotation
+from orchestr8.compose.objects import PROJECT_LABEL, label_value, object_name
+from orchestr8.compose.update import ProjectUpdate, is_outdated_job
+from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.applications.applying import apply_object, naming_object
+from orchestr8.master.applications.build import build_image, last_builds
+from orchestr8.master.applications.planners import project_checks
+from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.planners.conversion import convert_project
+from orchestr8.master.applications.planners.database import with_databases
+from orchestr8.master.applications.planners.project_images import ImageFindings, ProjectImages, describe_unsaved_data
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.rollout import wait_for_held_requests
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.clones.record import find_copy
+from orchestr8.master.clones.released_objects import adjust_for_copy
+from orchestr8.master.operations.requested import OperationFailed
+
+_KINDS = (*WORKLOAD_KINDS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
+_ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
+_UNKEYED_DIGEST_CHARS = 10
+
+
+class ProjectPlanner(Planner):
+    async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
+        api, source = self.api, self.request.project
+        assert source is not None
+        self._up = up = source.up or UpOptions()
+        source = replace(source, bundle=await _read_bundle(api, session, source))
+        if session is not None:
+            builds = {name: await build_image(session, object_name(name), each) for name, each in source.builds.items()}
+            source = replace(source, builds=builds)
+            await wait_for_held_requests(session, self.inputs.ingress)
+        self._live = await _list_labelled(api, _KINDS, f"{PROJECT_LABEL}={label_value(source.name)}")
+        project_checks.check_origin(self.request.application, self._live, self.inputs.ingress)
+        self._asked = await self._conversion_request(source)
+        conversion = await self._convert()
+        self.where = conversion.where
+        if conversion.routes is not None:
+            self._live |= await _list_labelled(api, _ROUTE_KINDS, f"{ROUTE_LABEL}={object_name(source.name)}")
+        self.inputs = replace(self.inputs, outdated_imports=conversion.outdated_imports, project=ReleasePlan())
+        if session is not None and up.only_pull:
+            await (await ProjectImages.read(session, source.name, conversion.objects)).pull(
+                up.chosen or conversion.objects.containers
+            )
+            return ReleasePlan()
+        await project_checks.check_conversion(api, conversion, self._live)
+        conversion = await self._with_images(session, source, conversion)
+        update = ProjectUpdate(conversion, self._live, _files_of_revisions(api), up)
+        plan = update.plan()
+        api.warn(*update.warnings())
+        await project_checks.check_plan(api, source.name, plan, self._live)
+        for each in plan.workloads:
+            await self._record_release(each.objects[-1], session)
+        if session is not None and up.docker_host:  # the move lets clients in once it has checked the services
+            closed = [
+                each for each in plan.shared if each.get("spec", {}).get("type") not in ("LoadBalancer", "NodePort")
+            ]
+            plan = replace(plan, shared=closed, leftovers=[])
+        main = plan.workload(plan.main_key) if plan.main else plan.workloads[-1]
+        self.inputs = replace(
+            self.inputs,
+            image=images_of(main.objects[-1])[0],
+            project=replace(plan, files=[]),  # they may be large, and the release creates them before it commits
+            databases=[each.request for each in conversion.databases],
+        )
+        current = await self.plan()
+        return replace(current, files=plan.files, live=self._live | current.live)
+
+    async def plan(self) -> ReleasePlan:
+        plan = self.inputs.project
+        assert plan is not None
+        live = await self.api.find_each(dict(map(object_key, plan.site)))
+        site = [frontend.updated_object(each, live.get(each["kind"]), plan.hosts) for each in plan.site]
+        plan = replace(plan, site=site, live={object_key(each): each for each in live.values()})
+        return await with_databases(self.api, plan, self.inputs)
+
+    async def _conversion_request(self, source: ProjectRequest) -> ConversionRequest:
+        api = self.api
+        imported = None if self._up.docker_host else await api.find("ConfigMap", imports_name(source.name))
+        return ConversionRequest(
+            release=replace(self.request, project=source),
+            live=[each for each in self._live.values() if each["kind"] not in ("Secret", "ConfigMap")],
+            route_secrets=await api.list_objects("Secret", labelSelector=f"{ROUTE_LABEL}={object_name(source.name)}"),
+            imported=(imported or {}).get("data") or {},
+            last_builds=last_builds(api.view, api.namespace),
+            key=recorded_key(source.name, self._live.values(), self.inputs.secret("digest key")),
+            now=api.deps.clock.now().isoformat(),
+            is_copy=find_copy(api.view, api.namespace) is not None,
+        )
+
+    async def _convert(self, **changes: Any) -> ProjectConversion:
+        self._asked = replace(self._asked, **changes)
+        conversion = await convert_project(self._asked, self.api.identity.user)
+        for objects in (conversion.objects.claims, conversion.site, *conversion.objects.services.values()):
+            objects[:] = adjust_for_copy(self.api.view, self.api.namespace, objects)
+        return conversion
+
+    async def _with_images(
+        self, session: ReleaseSession | None, source: ProjectRequest, before: ProjectConversion
+    ) -> ProjectConversion:
+        """Pull and inspect the images, and convert the project again if that changes anything."""
+        up, containers, conversion = self._up, before.objects.containers, before
+        # Inspecting a new build could wait for its copy on a node that will not run it.
+        known = (
+            source.image_volumes
+            | up.image_volumes
+            | {each.image: each.details.volumes for each in source.builds.values()}
+        )
+        findings = ImageFindings(
+            {name: volume_paths(known[each["image"]]) for name, each in containers.items() if each["image"] in known}
+        )
+        if session is not None:
+            images = await ProjectImages.read(session, source.name, before.objects)
+            if up.pull == "always" or (up.pull == "policy" and images.can_pull):
+                await images.pull(containers if up.pull == "always" else before.pulled)
+            await images.inspect(findings, before.recorded, may_pull=up.pull != "never")
+        outdated = findings.outdated.union((up.chosen or containers) if up.force_recreate else ())
+        if outdated or before.recorded | findings.volumes != before.recorded:
+            conversion = await self._convert(image_volumes=findings.volumes, outdated=frozenset(outdated))
+        # Pods that are replaced anyway get a keyed digest of their Secrets, in place of that of version 0.1.
+        key, workloads = self._asked.key, [each[-1] for each in conversion.objects.services.values()]
+        unkeyed = (
+            each for each in workloads if conversion.objects.keys and len(digest_of(each)) == _UNKEYED_DIGEST_CHARS
+        )
+        if replaced := key.running & {digest_of(each) for each in unkeyed if not await self._keeps_pods(each)}:
+            conversion = await self._convert(key=dataclasses.replace(key, running=key.running - replaced))
+        for owner, group in conversion.objects.pods.items():
+            for name in filter(findings.unsaved.__contains__, group.members):
+                if not (up.allow_data_loss and name in (up.chosen or containers)):
+                    problem = describe_unsaved_data(name, *findings.unsaved[name])
+                    await self._keep_pod(owner, before.objects, conversion.objects, *problem)
+        return conversion
+
+    async def _keep_pod(
+        self, owner: str, before: ConvertedProject, after: ConvertedProject, problem: str, hint: str
+    ) -> None:
+        """Keep a pod that has data outside any claim. Raises OperationFailed if the user's changes would replace it."""
+        stamps = {annotation(each.services[owner][-1]["spec"]["template"], RECREATED) for each in (before, after)}
+        for candidate in (before.services[owner][-1], before.bare_workloads[owner]) if len(stamps) == 1 else ():
+            if await self._keeps_pods(candidate):
+                self.api.warn(f"{problem}; the pod is left as it is. To give it a claim, {hint}")
+                after.services[owner][-1] = candidate
+                return
+        raise OperationFailed(f"{problem}; no service was changed", hint, Conflict.code)
+
+    async def _keeps_pods(self, workload: Document) -> bool:
+        live = self._live.get(object_key(workload))
+        if live is None or live["kind"] == "Job":
+            return live is not None and not is_outdated_job(workload, live)
+        with naming_object(self.where, workload):
+            merged = await apply_object(self.api, workload, live, dry_run=True)
+        return bool(merged["spec"]["template"] == live["spec"]["template"])
+
+    async def _record_release(self, workload: Document, session: ReleaseSession | None) -> None:
+        """Mark a new revision with its release and commit, by which a rollback finds those that belong together."""
+        if workload["kind"] == "Job":
+            return
+        values = annotations_of(self._live.get(object_key(workload), {}))
+        if session is not None and not await self._keeps_pods(workload):
+            values = {
+                RELEASED_BY: session.run.operation.name,
+                RELEASED_AT: self._asked.now,
+                CHANGE_CAUSE: self.request.change_cause,
+            }
+        for name in (RELEASED_BY, RELEASED_AT, CHANGE_CAUSE):
+            set_annotation(workload, name, values.get(name, ""))
+
+
+def imports_name(project: str) -> str:
+    return object_name(project, "docker-images")
+
+
+async def _read_bundle(api: RequesterApi, session: ReleaseSession | None, source: ProjectRequest) -> bytes:
+    """Join the parts of a large bundle. The operation adopts them, in case its client is lost."""
+    parts = [source.bundle]
+    for name in source.bundle_parts:
+        secret = await api.find("Secret", name)
+        if secret is None or secret.get("type") != BUNDLE_PART:
+            raise NotFound(f"secret {name}, which held a part of the project's files, is gone: run the command again")
+        parts += map(base64.b64decode, secret.get("data", {}).values())
+        if session is not None:
+            await api.write(session.owned(secret))
+    if source.bundle_parts and hashlib.sha256(b"".join(parts)).hexdigest() != source.bundle_digest:
+        raise Conflict("another client has changed the project's files since their upload: run the command again")
+    return b"".join(parts)
+
+
+async def _list_labelled(api: RequesterApi, kinds: Iterable[str], selector: str) -> dict[ObjectKey, Document]:
+    """Return the objects that have no owner. A role for `compose up` need not include Ingresses."""
+    may_list = api.may(Attributes("list", "networking.k8s.io", "ingresses", namespace=api.namespace))
+    lists = [await api.list_objects(each, labelSelector=selector) for each in kinds if each != "Ingress" or may_list]
+    return {object_key(each): each for found in lists for each in found if not each["metadata"].get("ownerReferences")}
+
+
+def _files_of_revisions(api: RequesterApi) -> set[ObjectKey]:
+    stored = (each.obj for kind in REVISION_KINDS for each in api.view.stored_list(kind, api.namespace))
+    return files_of_revisions(codec.to_builtins(each) for each in stored if PROJECT_LABEL in each.metadata.labels)

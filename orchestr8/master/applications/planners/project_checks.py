@@ -1,0 +1,103 @@
+"""Refuse a Compose project that cannot run, or that would take what belongs to something else."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from orchestr8.api.pods.confinement import is_safe_sysctl
+from orchestr8.api.storage.volume import PersistentVolume, node_of
+from orchestr8.api.well_known import DOCKER_OPTIONS
+from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.applications.objects import DeployOptions, Document
+from orchestr8.applications.origin import check_same_origin, recorded_origin
+from orchestr8.applications.plan import ObjectKey, ReleasePlan
+from orchestr8.applications.site_check import check_host_is_free
+from orchestr8.applications.update import CLAIM
+from orchestr8.compose.convert import ConvertedProject, ExternalObject
+from orchestr8.compose.for_release import ProjectConversion
+from orchestr8.compose.live import annotation, claims_apart
+from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.applications.inspection import InspectingNodes
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.site import read_host_report
+from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.store.view import View
+
+_Live = Mapping[ObjectKey, Document]
+
+
+def check_origin(options: DeployOptions, live: _Live, ingress: str) -> None:
+    """Raise Conflict if the project is named after its directory, and another one may have that name."""
+    if options.is_name_implied and options.origin is not None:
+        earlier = next(filter(None, map(recorded_origin, live.values())), None)
+        check_same_origin(
+            options.name, options.origin, options.host, earlier, ingress_hosts(live.get(("Ingress", ingress)))
+        )
+
+
+async def check_conversion(api: RequesterApi, conversion: ProjectConversion, live: _Live) -> None:
+    """Make the checks that need no image."""
+    for external in conversion.objects.externals:
+        await _check_external(api, external)
+    _check_nodes(api.view, conversion.objects)
+    own = {name for kind, name in live if kind == "Ingress"}
+    for route in (each for each in conversion.routes or () if each.ingress_name not in own):
+        report = await read_host_report(api, route.host)
+        others = {name: problems for name, problems in report["problems"].items() if name not in own}
+        check_host_is_free(report | {"problems": others}, route.host, route.ingress_name)
+        if not report["enabled"]:
+            api.warn(f"{route.url} is not served, because Ingress is disabled")
+        elif route.has_acme and not report["acme"]:
+            api.warn(f"browsers will not trust {route.host}: the cluster has no ACME account")
+
+
+async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _Live) -> None:
+    """Refuse to overwrite another object, or to replace running pods with pods that no node can run."""
+    for kind, name in sorted(plan.applied - live.keys()):
+        if await api.find(kind, name):
+            raise OperationFailed(
+                f"{kind} {name} already exists in namespace {api.namespace}, and does not belong to project {project}",
+                "choose another namespace with -n" + (", or set `external: true`" if kind == CLAIM else ""),
+                Conflict.code,
+            )
+    nodes = {
+        claim.name or "": node_of(each)
+        for each in api.view.list(PersistentVolume)
+        if (claim := each.spec.claim_ref) and claim.namespace == api.namespace and each.status.phase == "Bound"
+    }
+    if moves := claims_apart([each.objects[-1] for each in plan.workloads], nodes):
+        names = ", ".join(name for name, _ in moves)
+        raise OperationFailed(
+            f"{names}: the data is on another node than the other mounts of its services; no service was changed",
+            "; ".join(f"orchestr8 volume move {name} -n {api.namespace} --to {to} --stop-pods" for name, to in moves),
+            Conflict.code,
+        )
+
+
+async def _check_external(api: RequesterApi, external: ExternalObject) -> None:
+    found = await api.find(external.kind, external.name)
+    if found and (not external.item or external.item in {**found.get("data", {}), **found.get("binaryData", {})}):
+        return
+    verb = {"Secret": "secret generic", "ConfigMap": "configmap"}.get(external.kind)
+    hint = f"orchestr8 create {verb} {external.name} -n {api.namespace} --from-file={external.item}=FILE"
+    hint = hint if verb else f"create that claim in namespace {api.namespace}, or remove `external`"
+    if not api.has_namespace:
+        hint = f"orchestr8 create namespace {api.namespace}; {hint}"
+    reason = f"has no key {external.item}" if found else "does not exist"
+    raise OperationFailed(
+        f"{external.key} is external, but the {external.kind} {external.name} {reason}", hint, NotFound.code
+    )
+
+
+def _check_nodes(view: View, converted: ConvertedProject) -> None:
+    """Refuse to send Docker options to a node of an earlier release, which would ignore them."""
+    older = ", ".join(InspectingNodes.of(view).older)
+    for owner, workload in converted.bare_workloads.items() if older else ():
+        template = workload["spec"]["template"]
+        sysctls = template["spec"].get("securityContext", {}).get("sysctls", ())
+        if annotation(template, DOCKER_OPTIONS) or not all(is_safe_sysctl(each["name"]) for each in sysctls):
+            raise OperationFailed(
+                f"{owner} uses devices, sysctls, a user name or a shared pod, which the release on {older} does not "
+                "support",
+                "finish the upgrade with `orchestr8 upgrade`",
+            )

@@ -1,0 +1,24 @@
+"""Choose the planner for a request."""
+
+from __future__ import annotations
+
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.compose.frontend import ingress_name
+from orchestr8.master.applications.planners.base import PlanInputs, Planner
+from orchestr8.master.applications.planners.container import ContainerPlanner
+from orchestr8.master.applications.planners.database import DatabasePlanner
+from orchestr8.master.applications.planners.project import ProjectPlanner
+from orchestr8.master.applications.requester import RequesterApi
+
+
+def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlanInputs) -> Planner:
+    if request.project is not None or inputs.project is not None:  # a commit's request does not say what it holds
+        return ProjectPlanner(api, request, inputs)
+    return (DatabasePlanner if request.database else ContainerPlanner)(api, request, inputs)
+
+
+def ingress_of(request: ReleaseRequest) -> str:
+    """Return the name of the Ingress that the release manages, or ""."""
+    if request.project is not None and request.up is None:
+        return ingress_name(request.project.name)
+    return request.application.name if request.is_for_container else ""

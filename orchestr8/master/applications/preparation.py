@@ -1,0 +1,111 @@
+"""The part of a release before its commit: fetch, build, plan and check. It changes nothing that serves."""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.operation import NOTE
+from orchestr8.applications.clone import WORKLOAD_KINDS
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.hosts import HostChange, ingress_hosts
+from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import object_key
+from orchestr8.applications.release_request import release_command_of
+from orchestr8.applications.restore_point import choose_restore_point
+from orchestr8.applications.update import writable_volumes
+from orchestr8.master.applications import command, followers, rollout
+from orchestr8.master.applications.checkout import with_checkout
+from orchestr8.master.applications.last_served import has_served, with_last_served_version
+from orchestr8.master.applications.planners.base import PlanInputs
+from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.site import ReleaseSites
+from orchestr8.master.applications.state import ReleaseState
+from orchestr8.master.applications.validation import CheckedPlan, check_release
+from orchestr8.master.applications.writing import PlanWriter
+from orchestr8.master.status.operation_checks import record_served
+
+
+async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, ReleaseSites]:
+    """Return the state to commit."""
+    if session.checkout is not None:
+        session.request = await with_checkout(session, session.checkout)
+    request = session.request
+    inputs = PlanInputs(random=session.deps.names.random_bytes(32).hex(), ingress=ingress_of(request))
+    planner, sites = planner_for(session, request, inputs), ReleaseSites(session, inputs.ingress)
+    if request.project is None:  # the proxies can start during the build, unless a file may have more host names
+        await sites.open(session, HostChange.of(request.application))
+    plan = await planner.prepare(session)
+    checked = await check_release(planner, plan)
+    if request.project is not None:
+        await sites.open(session, plan.hosts)
+    restarted = [each.key for each in plan.workloads if checked.changes_pods(each.key)]
+    runs_command, stops_pods = await _check_command(session, checked)
+    for key in restarted:
+        await rollout.wait_for_images(session, checked.results[key])
+    await rollout.check_restart(session, checked, {*restarted, *([plan.main_key] if stops_pods else ())})
+    await record_served(session.run, ingress_hosts(plan.live.get(("Ingress", inputs.ingress))))
+    if plan.files:
+        await PlanWriter(session, planner.plan).write(lambda _: plan.files)
+    own = [each for each in plan.live.values() if DATABASE_LABEL not in each["metadata"].get("labels", ())]
+    was_available = any(has_served(session.view, each) for each in own if each["kind"] in WORKLOAD_KINDS)
+    state = ReleaseState(
+        **msgspec.structs.asdict(planner.inputs),
+        main=plan.main,
+        hosts=plan.hosts,
+        previous=await _previous_objects(session, checked),
+        created=[key for key in checked.results if checked.action(key) in ("create", "recreate")],
+        restarted=restarted,
+        restored=checked.restored,
+        restore_point=choose_restore_point(plan, restarted, runs_command=runs_command),
+        changes_pods=bool(restarted),
+        runs_command=runs_command,
+        stops_pods=stops_pods,
+        was_available=was_available,
+        is_new_site=sites.is_new or not was_available,
+        planned_at=session.deps.clock.now(),
+    )
+    return state, sites
+
+
+async def _check_command(session: ReleaseSession, checked: CheckedPlan) -> tuple[bool, bool]:
+    """Return whether the release command runs, and whether the old pod must stop first, because of its volume."""
+    key = checked.plan.main_key
+    deployment, before = checked.results.get(key), checked.plan.live.get(key)
+    if deployment is None or not (text := release_command_of(deployment)):
+        return False, False
+    is_repeated = session.checkout is not None and session.checkout.repeats_command
+    if not (is_repeated or checked.changes_pods(key) or text != release_command_of(before)):
+        way = f"To run it: orchestr8 exec deploy/{key[1]} -n {session.namespace} -- COMMAND"
+        session.run.print(NOTE, "Nothing has changed, so the release command is not run again.", way)
+        return False, False
+    if (
+        before
+        and deployment["spec"]["strategy"]["type"] == "Recreate"
+        and writable_volumes(before["spec"]["template"]["spec"])
+    ):
+        return True, True  # a dry run of the command could fail, because the old pod still counts against the quota
+    await command.start_command(session, deployment, dry_run=True)
+    return True, False
+
+
+async def _previous_objects(session: ReleaseSession, checked: CheckedPlan) -> list[Document]:
+    """Return what an undo restores. A container's objects may still change, because they are planned again."""
+    plan, previous = checked.plan, []
+    keys = [
+        key
+        for key in checked.results
+        if key not in plan.applied or key == plan.main_key or checked.action(key) != "keep"
+    ]
+    removed = ((each.kind, each.name) for each in plan.replaced if each.kind in WORKLOAD_KINDS)
+    files = set(map(object_key, plan.files))
+    for key in dict.fromkeys([*keys, *removed]):
+        live = plan.live.get(key)
+        if live is not None and key not in files and DATABASE_LABEL not in live["metadata"].get("labels", ()):
+            is_service = key in plan.applied and key[0] == "Deployment"
+            previous.append(with_last_served_version(session.view, live) if is_service else live)
+    if plan.main:
+        previous += followers.outdated_followers(
+            await followers.other_workloads(session), checked.results[plan.main_key]
+        )
+    return previous

@@ -1,0 +1,101 @@
+"""Show what a release would change, with the same guards and the caller's permissions. Nothing is changed.
+
+    POST /orchestr8/v1/deploy-plan/NAMESPACE/release[?diff=true]    ReleaseRequest -> ReleasePreview
+
+The paths that end in ``image`` and ``compose`` take the forms of version 0.2.
+"""
+
+from __future__ import annotations
+
+import hmac
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.apply.last_applied import with_last_applied
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.applications.objects import DeployOptions
+from orchestr8.applications.plan import PreviewStep, ReleasePreview, object_key
+from orchestr8.applications.project_request import ProjectRequest
+from orchestr8.applications.release_request import ReleaseRequest, check_request
+from orchestr8.backup.key_sync import shared_key
+from orchestr8.errors import NotFound
+from orchestr8.master.access.operation_requests import ACTING_OPERATION
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.applications.planners.base import PlanInputs
+from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.requester import RequesterApi, authorized_request
+from orchestr8.master.applications.site import ReleaseSites, enable_ingress
+from orchestr8.master.applications.validation import check_release
+from orchestr8.master.dashboard.edit import to_yaml
+
+
+class _ComposeForm(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    name: str
+    text: str
+    variables: str = ""
+    host: str = ""
+    service: str = ""
+    port: int | None = None
+    image_volumes: dict[str, tuple[str, ...]] = {}
+
+
+async def answer(deps: ApiDeps, call: Call) -> Response:
+    if call.request.method != "POST" or call.rest[1:] not in (["release"], ["image"], ["compose"]):
+        raise NotFound(NO_SUCH_RESOURCE)
+    namespace, form = call.rest
+    call.require_any("create", "update")
+    request = _read_request(call, form)
+    request = authorized_request(call, request, namespace)
+    check_request(request)
+    await deps.store.read_barrier()
+    # The release will wait for a running operation, which must not fail its preview.
+    identity = replace(call.identity, extra={**call.identity.extra, ACTING_OPERATION: ("preview",)})
+    api = RequesterApi(deps, identity, namespace)
+    planner = planner_for(api, request, PlanInputs(random=_derive_random(api), ingress=ingress_of(request)))
+    plan, sites = await planner.prepare(None), ReleaseSites(api, planner.inputs.ingress)
+    await sites.check(plan.hosts)
+    checked, steps = await check_release(planner, plan), []
+    if sites.needs_ingress:
+        await enable_ingress(api, dryRun="All")
+        api.warn("this enables Ingress for the cluster, so the nodes will accept HTTP and HTTPS requests")
+    if not api.has_namespace:
+        document = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
+        await api.validate(document)
+        steps.append(PreviewStep("create", document))
+    steps += (PreviewStep(checked.action(object_key(each)), each) for each in plan.objects)
+    removed = ((each.kind, each.name) for each in (*plan.replaced, *plan.leftovers))
+    steps += (PreviewStep("delete", plan.live[key]) for key in removed if key not in checked.results)
+    for step in steps:
+        if (key := object_key(step.object)) in plan.applied:
+            step.object["metadata"]["namespace"] = namespace
+            step.object = step.object if form == "release" else with_last_applied(step.object)
+        elif key[0] == "Secret" and request.application.image:  # its values could end up in a CI log
+            step.object = {field: value for field, value in step.object.items() if field != "data"}
+        if form != "release" or call.request.query.flag("diff"):
+            # An update includes the defaults, so that they do not appear in its diff.
+            after = checked.results[key] if step.action in ("update", "keep") else step.object
+            step.before = await to_yaml(plan.live[key]) if key in plan.live else ""
+            step.after = "" if step.action == "delete" else await to_yaml(after)
+    return json_response(ReleasePreview(steps, sites.host, list(api.warnings)))
+
+
+def _read_request(call: Call, form: str) -> ReleaseRequest:
+    if form == "release":
+        return call.request.json(ReleaseRequest)
+    if form == "image":
+        return ReleaseRequest(application=call.request.json(DeployOptions))
+    fields = msgspec.structs.asdict(call.request.json(_ComposeForm))
+    options = DeployOptions(name="", image="", host=fields.pop("host"), port=fields.pop("port"))
+    return ReleaseRequest(application=options, project=ProjectRequest(**fields))
+
+
+def _derive_random(api: RequesterApi) -> str:
+    """The dashboard releases only if a second preview equals the one that the user has reviewed."""
+    namespace, key = api.view.get(Namespace, "", api.namespace), shared_key(api.view)
+    if namespace is None or key is None:
+        return api.deps.names.random_bytes(32).hex()
+    return hmac.digest(key.secret, f"preview {namespace.metadata.uid} {api.identity.user}".encode(), "sha256").hex()

@@ -1,1 +1,0 @@
-"""Plan the changes for the Deploy page. Start reading at route.py."""
