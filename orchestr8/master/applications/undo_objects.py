@@ -49,8 +49,6 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
         await remove_objects(session, [Removal.of(previous)])
         await _create_again(session, previous)
         return
-    if current is not None and kind == "Deployment" and (kind, name) in state.restarted:
-        await _mark_revision(session, current, previous)
 
     def restore(live: Document) -> Document:
         if live["metadata"]["uid"] != previous["metadata"]["uid"]:
@@ -69,6 +67,8 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
         return restored
 
     await session.change(kind, name, restore)
+    if current is not None and kind == "Deployment" and (kind, name) in state.restarted:
+        await _mark_revision(session, current, previous)
 
 
 async def _create_again(session: ReleaseSession, previous: Document) -> None:
