@@ -43,6 +43,9 @@ def test_bad_migration_is_an_outage_until_the_printed_command_has_run(perform, a
         cluster = owner.cluster
         report = await cluster.fail(deploy(owner, app, "500", "breaks"))
         assert f"The site {app}.default.test is down: it responds with 500" in report and "running" not in report[-300:]
+        for kind in ("app", "deploy"):
+            assert '"SiteDown"' in await cluster.run(f"why {kind}/{app} -o json")
+        assert '"SiteDown"' not in await cluster.run("why deploy/db -o json")
         move = f"volume move {owner.claim('db')} --class local --stop-pods"
         for line in (move, "database upgrade db --to 16"):
             assert "would lose the restore point that repairs it" in await cluster.fail(line)
