@@ -15,7 +15,7 @@ from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.source_options import compose_path, recorded_path
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.applications import APPLICATIONS, LiveApplication, list_applications
+from orchestr8.cli.objects.applications import LiveApplication, find_application, list_applications
 from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.compose.objects import object_name
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
@@ -50,9 +50,8 @@ class ApplicationLookup:
 
     def find(self) -> LiveApplication | None:
         """Raises Failure or Conflict if the user must choose."""
-        default = None
-        with contextlib.suppress(NotFound, Forbidden):
-            default = LiveApplication.parse(self._cluster.api.get(APPLICATIONS.path(self._namespace, self._name)))
+        stored = find_application(self._cluster, self._namespace, self._name)
+        default = LiveApplication.parse(stored) if stored else None
         upload = default.spec.source.upload if default else None
         is_foreign = default and upload and upload.directory and not self._is_from_here(default)
         if (default is None or (is_foreign and not self._options["name"])) and (matches := self._search()):

@@ -70,6 +70,12 @@ def read_application(cluster: Cluster, item: ResourceRef) -> LiveApplication:
         raise not_found(cluster, item, error) from error
 
 
+def find_application(cluster: Cluster, namespace: str, name: str) -> dict[str, Any] | None:
+    with contextlib.suppress(NotFound, Forbidden):
+        return cluster.get(ResourceRef(APPLICATIONS, name, namespace))
+    return None
+
+
 def main_workload(cluster: Cluster, item: ResourceRef) -> ResourceRef:
     """Return the main workload of an application, and any other object as it is."""
     return read_application(cluster, item).main_workload(cluster) if item.resource.is_application else item

@@ -59,7 +59,10 @@ class ContainerPlanner(Planner):
         self._facts = facts = await read_facts(self.api, app, before, self.inputs.image_facts, self.inputs.random)
         for name in app.env_secrets if facts.sources is not None else ():
             if facts.source("Secret", name) is None:
-                raise NotFound(f"secret {name} does not exist in namespace {app.namespace}")
+                hint = "" if self.api.has_namespace else f"orchestr8 create namespace {app.namespace} && "
+                hint += f"orchestr8 create secret generic {name} -n {app.namespace} --from-literal NAME=VALUE"
+                message = f"--env-from: secret {name} does not exist. Create it, or use --env-file FILE instead"
+                raise OperationFailed(message, hint, NotFound.code)
         try:
             objects = [*new_secrets(app, before, facts), *release_objects(request, live, facts)]
         except AlreadyExists as error:
