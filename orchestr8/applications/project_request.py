@@ -57,7 +57,7 @@ class UpOptions(_Fields, frozen=True):
     """The flags of `compose up`. ``force_recreate`` and ``allow_data_loss`` apply to the ``chosen`` services.
 
     ``only_pull`` is `compose pull`. ``docker_host`` is the host name of the node on which `--from-docker` is moving the
-    project. The move knows the ``image_volumes`` of each image, and publishes the ports and routes by itself.
+    project. The move publishes the ports and routes by itself.
     """
 
     chosen: tuple[str, ...] = ()
@@ -67,7 +67,6 @@ class UpOptions(_Fields, frozen=True):
     remove_orphans: bool = False
     only_pull: bool = False
     docker_host: str = ""
-    image_volumes: dict[str, tuple[str, ...]] = {}
 
 
 class ProjectRequest(_Fields, frozen=True):

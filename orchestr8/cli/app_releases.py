@@ -19,6 +19,7 @@ from orchestr8.applications.project_request import BUNDLE_PART, BUNDLE_PARTS_MAX
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
+from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
 from orchestr8.cli.objects.selection import SelectionOptions
@@ -55,9 +56,9 @@ def find_releasing_master(cluster: Cluster) -> None:
     )
 
 
-def run_release(cluster: Cluster, request: ReleaseRequest) -> None:
+def run_release(cluster: Cluster, request: ReleaseRequest, printer: OutputPrinter | None = None) -> None:
     with _request_body(cluster, request) as body:
-        result = run_with_progress(cluster, f"{RELEASES_PATH}/{quote(cluster.namespace)}", body, "")
+        result = run_with_progress(cluster, f"{RELEASES_PATH}/{quote(cluster.namespace)}", body, "", printer=printer)
     print_site(cluster, result)
 
 
@@ -108,7 +109,7 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
     kind, _, name = what.rpartition("/")
     if not kind:
         with contextlib.suppress(Forbidden):  # requesters may follow and cancel an operation without listing any
-            return [each["metadata"]["name"] for each in _unfinished_releases(cluster, cluster.namespace, name)] or [
+            return [each["metadata"]["name"] for each in unfinished_releases(cluster, cluster.namespace, name)] or [
                 name
             ]
     if not kind or (resource := cluster.find(kind)).plural == PLURAL:
@@ -117,7 +118,7 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
         raise BadRequest(
             f"only an application or a Deployment has releases. To roll {what} back: orchestr8 rollout undo {what}"
         )
-    if releases := _unfinished_releases(cluster, cluster.namespace, name):
+    if releases := unfinished_releases(cluster, cluster.namespace, name):
         return [each["metadata"]["name"] for each in releases]
     if or_last and (releases := _releases(cluster, cluster.namespace, name)):
         return [max(releases, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
@@ -129,7 +130,7 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
 def check_no_release(cluster: Cluster, item: ResourceRef) -> None:
     """Raise Conflict before a rollback asks its questions. The master checks again when it gets the change."""
     with contextlib.suppress(Forbidden):
-        for each in _unfinished_releases(cluster, item.namespace, item.name):
+        for each in unfinished_releases(cluster, item.namespace, item.name):
             if each.get("status", {}).get("committed") or not each["spec"].get("cancel"):
                 raise Conflict(describe_release_conflict(each["metadata"]["name"], item.namespace, item.name))
 
@@ -143,7 +144,7 @@ def _releases(cluster: Cluster, namespace: str, deployment: str) -> list[Documen
     return [each for each in operations if (each["spec"]["type"], each["spec"]["target"]) in wanted]
 
 
-def _unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:
+def unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:
     found = _releases(cluster, namespace, deployment)
     releases = (each for each in found if each.get("status", {}).get("phase") not in FINAL_PHASES)
     return sorted(

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import signal
 import sys
-from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
 
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.health import HEALTH_CHECK, unhealthy_after_seconds
 from orchestr8.applications.hosts import HostChange, main_host
 from orchestr8.applications.origin import record_origin
-from orchestr8.applications.plan import images_of
+from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
 from orchestr8.applications.project_request import ProjectDatabase, UpOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import CLAIM
@@ -26,7 +24,7 @@ from orchestr8.compose.cluster_inputs import ClusterInputs, recreation_times
 from orchestr8.compose.container import is_pulled_at_up, probes
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.from_docker import traefik
-from orchestr8.compose.from_docker.images import ImportedImage, with_images
+from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.live import annotation, recorded_state, service_of
@@ -166,9 +164,8 @@ class _Converter:
         built = {name: (each.image, each.details.architecture) for name, each in self._source.builds.items()}
         project = use_images(project, running_builds(project, self._options.namespace, self._workloads) | built)
         pull = self._up.pull
-        for name, text in self._request.imported.items():
-            with suppress(KeyError, msgspec.MsgspecError):
-                service, image = project.services[name], msgspec.json.decode(text, type=ImportedImage)
+        for name, image in read_imports(self._request.imported).items():
+            if (service := project.services.get(name)) is not None:
                 is_pulled = self._up.only_pull or pull == "always" or (pull == "policy" and is_pulled_at_up(service))
                 if image.written == service.get("image", "") and (not is_pulled or "build" in service):
                     project = with_images(project, {name: image})

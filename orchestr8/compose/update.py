@@ -7,8 +7,15 @@ from collections.abc import Collection, Iterator, Mapping
 import msgspec
 
 from orchestr8.api.apply.last_applied import last_applied
-from orchestr8.applications.clone import WORKLOAD_KINDS
-from orchestr8.applications.plan import Dependency, ObjectKey, PlannedWorkload, ReleasePlan, Removal, object_key
+from orchestr8.applications.plan import (
+    WORKLOAD_KINDS,
+    Dependency,
+    ObjectKey,
+    PlannedWorkload,
+    ReleasePlan,
+    Removal,
+    object_key,
+)
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED

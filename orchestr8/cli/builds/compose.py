@@ -1,80 +1,63 @@
-"""Builds the services of a Compose project that have a ``build`` section."""
+"""Prepares the builds of the services of a Compose project that have a ``build`` section."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
+from orchestr8.api.images.builds import ImageDetails
+from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.cli.builds.distribution import find_image_paths, stored_names
-from orchestr8.cli.builds.images import build_image, find_last_build
-from orchestr8.cli.builds.request import BuildRequest, BuiltImage
+from orchestr8.cli.builds.images import ImageBuild, has_earlier_build
+from orchestr8.cli.builds.request import BuildRequest
 from orchestr8.cli.builds.secrets import check_secrets, read_secret_file
+from orchestr8.cli.deployment.origin import commit_id
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
-from orchestr8.compose.builds import built_services, read_build, running_builds, use_images
+from orchestr8.compose.builds import built_services, read_build, running_builds
 from orchestr8.compose.container import default_image
 from orchestr8.compose.files import VARIABLES
-from orchestr8.compose.live import containers_of
+from orchestr8.compose.from_docker.images import imports_name, read_imports
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 
-def build_project(
-    objects: ProjectObjects,
-    project: Project,
-    *,
-    dry_run: bool = False,
-    local: bool = False,
-    no_cache: bool = False,
-    waits_for_all: bool = True,
-    only: Collection[str] | None = None,
-) -> tuple[Project, dict[str, BuiltImage]]:
-    """Build the images. Return the project with its services changed to use them, and the images by service.
-
-    Without ``waits_for_all``, most nodes may still be copying the images.
-    """
-    names = built_services(project) if only is None else only
-    requests = {name: _build_request(project, name, local, no_cache) for name in names}
-    if requests and not dry_run:
-        objects.ensure_namespace(dry_run=False)
-    images = {
-        name: build_image(
-            objects.cluster, request, None if waits_for_all else _nodes_running(objects, request), dry_run=dry_run
+def service_builds(builds: Mapping[str, ImageBuild], *, dry_run: bool) -> dict[str, ServiceBuild]:
+    """Upload the contexts of the images that the cluster lacks. A dry run only computes the names."""
+    prepared = {}
+    for name, build in builds.items():
+        image, pending = (build.preview(), None) if dry_run else build.prepare()
+        details = ImageDetails(
+            architecture=image.architecture, ports=image.ports, volumes=image.volumes, health_check=image.health_check
         )
-        for name, request in requests.items()
-    }
-    return _use_images(project, images), images
+        prepared[name] = ServiceBuild(image=image.name, details=details, pending=pending)
+    return prepared
 
 
-def _nodes_running(objects: ProjectObjects, request: BuildRequest) -> set[str]:
-    """Return the nodes whose pods of an earlier build are about to stop. Elsewhere, a new pod waits for the copy."""
-    builds, containers = (
-        f"localhost/{objects.cluster.namespace}/{request.name}:",
-        containers_of(objects.of_kinds("Pod")),
-    )
-    return {each.node for each in containers if each.spec["image"].startswith(builds)}
-
-
-def keep_built_images(objects: ProjectObjects, project: Project) -> Project:
-    """Return the project with the built images that its workloads have, for an `up` without --build."""
-    return use_images(project, running_builds(project, objects.cluster.namespace, objects.of_kinds(*WORKLOADS)))
-
-
-def use_last_builds(objects: ProjectObjects, project: Project) -> tuple[Project, list[str]]:
-    """Give the services that still need a build their last one, as after `down`. Also return those without an image."""
-    if not (names := built_services(project)):
-        return project, []
-    cluster = objects.cluster
+def services_without_image(objects: ProjectObjects, project: Project) -> list[str]:
+    """Return the services that `up` must build even without --build."""
+    if not (names := [name for name in built_services(project) if not project.all_services[name].get("image")]):
+        return []
+    cluster, workloads = objects.cluster, objects.of_kinds(*WORKLOADS)
     try:
         loaded = cluster.api.get(find_image_paths(cluster).images)["items"]
     except (Forbidden, NotFound):  # this user cannot build either
-        return project, []
-    images = {name: found for name in names if (found := find_last_build(loaded, cluster.namespace, object_name(name)))}
-    pods = (each["spec"]["template"]["spec"] for each in objects.of_kinds(*WORKLOADS))
+        return []
+    imported = read_imports((objects.get("ConfigMap", imports_name(project.name)) or {}).get("data", {}))
+    kept = {
+        *running_builds(project, cluster.namespace, workloads),
+        *(name for name, each in imported.items() if not each.written),
+    }
+    pods = (each["spec"]["template"]["spec"] for each in workloads)
     present = {each["image"] for pod in pods for each in pod["containers"]}.union(*map(stored_names, loaded))
-    unnamed = (name for name in names if name not in images and not project.all_services[name].get("image"))
-    return _use_images(project, images), [name for name in unnamed if default_image(project.name, name) not in present]
+    return [
+        name
+        for name in names
+        if name not in kept
+        and default_image(project.name, name) not in present
+        and not has_earlier_build(loaded, cluster.namespace, object_name(name))
+    ]
 
 
 def _read_secret(project: Project, name: str) -> bytes:
@@ -88,7 +71,7 @@ def _read_secret(project: Project, name: str) -> bytes:
     return os.fsencode(definition[VARIABLES][variable])
 
 
-def _build_request(project: Project, name: str, local: bool, no_cache: bool) -> BuildRequest:
+def build_request(project: Project, name: str, *, local: bool, no_cache: bool) -> BuildRequest:
     build = read_build(project, name)
     output.print_warnings(build.warnings)
     if not build.context.is_dir():
@@ -105,8 +88,5 @@ def _build_request(project: Project, name: str, local: bool, no_cache: bool) -> 
         architecture=build.architecture,
         local=local,
         no_cache=no_cache or build.no_cache,
+        commit=commit_id(build.context),
     )
-
-
-def _use_images(project: Project, images: Mapping[str, BuiltImage]) -> Project:
-    return use_images(project, {name: (each.name, each.architecture) for name, each in images.items()})

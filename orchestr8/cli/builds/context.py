@@ -68,9 +68,12 @@ class BuildContext:
             self._read_entries(lambda _entry, _content: None)
         return self._digest
 
-    def pack(self, target: IO[bytes]) -> None:
-        """Write a gzipped tar. Files keep their times, from which web servers derive their cache validators."""
-        with gzip.GzipFile("", "wb", 1, target, mtime=0) as zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
+    def pack(self, target: IO[bytes], name: str) -> None:
+        """Write a gzipped tar. Files keep their times, from which web servers derive their cache validators.
+
+        A node deletes an archive after its build. ``name`` keeps the builds of one directory from sharing an archive.
+        """
+        with gzip.GzipFile(name, "wb", 1, target, mtime=0) as zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
             self._read_entries(tar.addfile)
 
     def copy_to(self, target: Path) -> None:
@@ -149,7 +152,7 @@ class BuildContext:
         )
 
 
-def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes]) -> bytes | None:
+def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes], name: str) -> bytes | None:
     """Copy a file and update its header. Return the digest of the copy, or None if the file has vanished."""
     try:
         file = path.open("rb")

@@ -97,16 +97,11 @@ def _upload_blob(cluster: Cluster, part: Part, read: ReadPart, node: str, paths:
 
 
 def wait_for_nodes(
-    cluster: Cluster,
-    name: str,
-    before: list[NodeReport],
-    deadline: float,
-    needed: set[str] | None = None,
-    paths: ImagePaths = ADMIN_PATHS,
+    cluster: Cluster, name: str, before: list[NodeReport], deadline: float, paths: ImagePaths = ADMIN_PATHS
 ) -> tuple[list[NodeReport], dict[str, str]]:
     """Wait until every ready node has loaded the image or failed. Return the reports, and the errors by node.
 
-    ``before`` holds stale reports from an earlier attempt. With ``needed``, those nodes suffice, or else any one.
+    ``before`` holds stale reports from an earlier attempt.
     """
     started = shown_at = cluster.clock.monotonic_seconds()
     pause = _FIRST_POLL_SECONDS
@@ -120,11 +115,10 @@ def wait_for_nodes(
             failed = {
                 node["node"]: node["message"] for node in reports if node["state"] == "Failed" and node not in old
             }
-            awaited = ready & needed if needed is not None and ready & loaded_on else ready
-            if awaited <= loaded_on | failed.keys():
+            if ready <= loaded_on | failed.keys():
                 return reports, failed
             if cluster.clock.monotonic_seconds() > deadline:
-                waiting = ", ".join(sorted(awaited - loaded_on))
+                waiting = ", ".join(sorted(ready - loaded_on))
                 hint = "the transfer continues in the background: orchestr8 image list"
                 raise Failure(f"timed out waiting for the image on: {waiting}", hint, TIMED_OUT)
             if sys.stderr.isatty() or cluster.clock.monotonic_seconds() - shown_at >= _PIPE_LINE_SECONDS:

@@ -40,44 +40,31 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
 from orchestr8.errors import AlreadyExists, BadRequest, Forbidden, NotFound
 
-__all__ = ["BuildRequest", "BuiltImage", "build_image", "find_last_build", "prepare_image"]
+__all__ = ["BuildRequest", "BuiltImage", "ImageBuild", "build_image", "has_earlier_build", "prepare_image"]
 
 
-def build_image(
-    cluster: Cluster, request: BuildRequest, nodes: set[str] | None = None, *, dry_run: bool = False
-) -> BuiltImage:
-    """Build the image unless the cluster has it, and wait until ``nodes`` have loaded it, or by default all nodes.
+def build_image(cluster: Cluster, request: BuildRequest, *, dry_run: bool = False) -> BuiltImage:
+    """Build the image unless the cluster has it, and wait until all nodes have loaded it.
 
     All output goes to stderr. The cluster's current namespace must exist. A dry run only computes the name.
     """
     with _explaining_errors(request):
-        build = _ImageBuild(cluster, request)
+        build = ImageBuild(cluster, request)
         return (
             build.preview()
             if dry_run
-            else build.describe(_wait_until_loaded(cluster, build.find() or build.run(), nodes, build.paths))
+            else build.describe(_wait_until_loaded(cluster, build.find() or build.run(), build.paths))
         )
 
 
 def prepare_image(cluster: Cluster, request: BuildRequest) -> tuple[BuiltImage, PendingBuild | None]:
-    """Upload the context of a build that a release is to run, unless the cluster has the image.
-
-    A local build runs here, and so does one with secrets, which must not be stored with the release.
-    """
-    with _explaining_errors(request):
-        build = _ImageBuild(cluster, request)
-        if (image := build.find()) is None and not request.local and not request.secrets:
-            return build.upload()
-        return build.describe(image or build.run()), None
+    return ImageBuild(cluster, request).prepare()
 
 
-def find_last_build(loaded: Iterable[Object], namespace: str, name: str) -> BuiltImage | None:
-    """Return the image that the namespace has last built or reused under this name, if a node still has it."""
-    for image in _earlier_builds(loaded, f"localhost/{namespace}/{name}:"):
-        if _may_use(image, namespace) and any(each["state"] == "Loaded" for each in node_reports(image)):
-            details = _details(image)
-            return BuiltImage(_name(image), details.ports, details.volumes, details.architecture)
-    return None
+def has_earlier_build(loaded: Iterable[Object], namespace: str, name: str) -> bool:
+    """Return whether a node still has an image that the namespace has built under this name."""
+    usable = (each for each in _earlier_builds(loaded, f"localhost/{namespace}/{name}:") if _may_use(each, namespace))
+    return any(each["state"] == "Loaded" for image in usable for each in node_reports(image))
 
 
 @contextlib.contextmanager
@@ -92,9 +79,9 @@ def _explaining_errors(request: BuildRequest) -> Iterator[None]:
         raise Failure(f"cannot build {request.directory}: {error}") from error
 
 
-def _wait_until_loaded(cluster: Cluster, image: Object, nodes: set[str] | None, paths: ImagePaths) -> Object:
+def _wait_until_loaded(cluster: Cluster, image: Object, paths: ImagePaths) -> Object:
     deadline = cluster.clock.monotonic_seconds() + limits.BUILD_SECONDS
-    reports, failed = wait_for_nodes(cluster, image["metadata"]["name"], node_reports(image), deadline, nodes, paths)
+    reports, failed = wait_for_nodes(cluster, image["metadata"]["name"], node_reports(image), deadline, paths)
     problems = [f"{node} cannot load the image: {why}" for node, why in failed.items()]
     if problems and not any(each["state"] == "Loaded" for each in reports):
         raise Failure(problems[0])
@@ -102,9 +89,15 @@ def _wait_until_loaded(cluster: Cluster, image: Object, nodes: set[str] | None, 
     return image
 
 
-class _ImageBuild:
+class ImageBuild:
+    """A build whose Dockerfile and context have been checked. Creating it changes nothing."""
+
     def __init__(self, cluster: Cluster, request: BuildRequest) -> None:
         self._cluster, self._request = cluster, request
+        with _explaining_errors(request):
+            self._read_inputs(cluster, request)
+
+    def _read_inputs(self, cluster: Cluster, request: BuildRequest) -> None:
         self._context = BuildContext(request.directory, request.dockerfile)
         self.paths = paths = find_image_paths(cluster)
         if request.local and paths.is_namespaced:
@@ -126,8 +119,19 @@ class _ImageBuild:
         output.print_warnings(self._context.warnings())
 
     def preview(self) -> BuiltImage:
-        image = self._reusable_image()
-        return self.describe(image) if image else self._built_image(self._new_name(), self._dockerfile.details())
+        with _explaining_errors(self._request):
+            image = self._reusable_image()
+            return self.describe(image) if image else self._built_image(self._new_name(), self._dockerfile.details())
+
+    def prepare(self) -> tuple[BuiltImage, PendingBuild | None]:
+        """Upload the context of a build that a release is to run, unless the cluster has the image.
+
+        A local build runs here, and so does one with secrets, which must not be stored with the release.
+        """
+        with _explaining_errors(self._request):
+            if (image := self.find()) is None and not self._request.local and not self._request.secrets:
+                return self._upload()
+            return self.describe(image or self.run()), None
 
     def find(self) -> Object | None:
         """Return the LoadedImage if the cluster already has it."""
@@ -163,7 +167,7 @@ class _ImageBuild:
             echo(STAYS_SHARED, err=True)
         return image
 
-    def upload(self) -> tuple[BuiltImage, PendingBuild]:
+    def _upload(self) -> tuple[BuiltImage, PendingBuild]:
         """Return what the Dockerfile reveals about the image, and the build that remains to be run."""
         node = self._choose_node()["metadata"]["name"]
         params = upload_context(self._cluster, self._request, self._context, node, self.paths)

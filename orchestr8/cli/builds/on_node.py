@@ -88,7 +88,7 @@ def upload_context(
 ) -> BuildParams:
     """Send the context to the node, and return the parameters of its build, except for the pod."""
     with tempfile.TemporaryFile() as file:
-        context.pack(file)
+        context.pack(file, request.name)
         size_bytes = file.tell()
         file.seek(0)
         part = Part(digest=f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}", size_bytes=size_bytes)

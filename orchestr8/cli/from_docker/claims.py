@@ -11,12 +11,11 @@ from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.machinery import quantity
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import round_size
-from orchestr8.api.well_known import PREFER_SNAPSHOTS
+from orchestr8.api.well_known import COPY_STATE, COPYING, PREFER_SNAPSHOTS, USED
 from orchestr8.applications.build_objects import RESTRICTED_CONTEXT
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.objects.compose_imported import COPY_STATE, COPYING, USED
 from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects, key_of
 from orchestr8.cli.objects.earlier_data import find_earlier_data
 from orchestr8.cli.transport.http import MERGE

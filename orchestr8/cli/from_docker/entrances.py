@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 
+import msgspec
+
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.applications import site_check
 from orchestr8.cli.cluster import Cluster, ResourceRef
@@ -21,13 +23,16 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.from_docker.journal import SwitchJournal
-from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
-from orchestr8.cli.objects.compose_routes import list_route_objects
+from orchestr8.cli.from_docker.routes import list_route_objects
+from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.delete import wait_for_deletion
+from orchestr8.cli.verbs.why import print_log
 from orchestr8.compose.from_docker.traefik import TraefikRoute
 from orchestr8.compose.live import service_of
 from orchestr8.compose.objects import SERVICE_LABEL, Object
+from orchestr8.problems import CrashLog
 
 _POLL_SECONDS = 0.1
 _CONNECT_SECONDS = 1.0
@@ -68,16 +73,18 @@ def remove_all(objects: ProjectObjects, journal: SwitchJournal, deadline: float)
 
 
 def wait_for_listeners(
-    objects: ProjectObjects,
-    services: Sequence[Object],
-    listening: ListeningPorts,
-    check: Callable[[], None],
-    deadline: float,
+    objects: ProjectObjects, services: Sequence[Object], listening: ListeningPorts, deadline: float
 ) -> None:
     """Wait until the pods behind these Services accept connections on the ports on which they did in Docker."""
+    finders = [(each, PodProblemFinder(objects.cluster)) for each in objects.of_kinds(*WORKLOADS)]
 
     def find_obstacles() -> Iterator[str]:
-        check()
+        for workload, finder in finders:  # a service that starts slowly may crash after its release
+            finder.check(workload)
+            if finder.problem and finder.is_persistent:
+                if log := finder.problem.get("log"):
+                    print_log(objects.cluster, msgspec.convert(log, CrashLog))
+                raise with_problem(Failure(f"{service_of(workload)} has failed"), finder.problem)
         pods = objects.of_kinds("Pod")
         for service in services:
             name = service["spec"]["selector"][SERVICE_LABEL]

@@ -1,9 +1,12 @@
-"""Copies images from Docker to the nodes."""
+"""Copies images from Docker to the nodes, and records them for the leader."""
 
 from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import Mapping
+
+import msgspec
 
 from orchestr8.api.images.loaded_image import LOADED, PRIVATE_TO, PUBLIC_LAYERS
 from orchestr8.applications.build_objects import short_digest
@@ -13,8 +16,12 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.from_docker.engine import EngineClient
+from orchestr8.cli.objects.compose_project import ProjectObjects
+from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.image_archive import Archive, unique
 from orchestr8.compose.from_docker.containers import DockerImage
+from orchestr8.compose.from_docker.images import DOCKER_STOPPED, ImportedImage, imports_name
+from orchestr8.compose.objects import Object, new_object
 from orchestr8.config import STATE_DIR
 from orchestr8.errors import NotFound
 from orchestr8.limits import BUILD_SECONDS
@@ -37,6 +44,27 @@ def copy_image(cluster: Cluster, docker: EngineClient, name: str, image: DockerI
         raise Failure(f"{node} cannot load the image {name}: {failed[node]}")
     output.print_warnings(f"{other} cannot load the image {name}: {why}" for other, why in failed.items())
     echo(f"image {name} copied")
+
+
+def record_images(objects: ProjectObjects, project: str, images: Mapping[str, ImportedImage]) -> None:
+    """Keep the services on these images until the user changes, pulls or builds them."""
+    data = {name: msgspec.json.encode(image).decode() for name, image in images.items()}
+    if (stored := objects.get("ConfigMap", imports_name(project))) is not None:
+        _patch_record(objects, project, {"data": dict.fromkeys(stored.get("data", ())) | data})
+    else:
+        path = objects.resource("ConfigMap").path(objects.cluster.namespace)
+        objects.cluster.api.request("POST", path, new_object("ConfigMap", imports_name(project), {}, data=data))
+
+
+def allow_start(objects: ProjectObjects, project: str, is_allowed: bool) -> None:
+    """Tell the leader whether it may begin the move's release."""
+    with contextlib.suppress(NotFound):  # without the record, it may not
+        _patch_record(objects, project, {"metadata": {"annotations": {DOCKER_STOPPED: "true" if is_allowed else None}}})
+
+
+def _patch_record(objects: ProjectObjects, project: str, patch: Object) -> None:
+    path = objects.cluster.path(objects.ref("ConfigMap", imports_name(project)))
+    objects.cluster.api.request("PATCH", path, patch, content_type=MERGE)
 
 
 def _upload(cluster: Cluster, docker: EngineClient, object_name: str, name: str, image: DockerImage, node: str) -> None:

@@ -13,7 +13,7 @@ _INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT)
 
 
 class SwitchInterrupted(BaseException):
-    """Not a KeyboardInterrupt, whose handlers in `compose up` would claim that nothing is undone."""
+    """Not a KeyboardInterrupt, whose handler would claim that the release continues."""
 
 
 class _DiscardingStream:

@@ -7,14 +7,16 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+from orchestr8.api.well_known import USED
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.from_docker import claims, entrances
 from orchestr8.cli.from_docker.engine import DockerRefused, EngineClient
+from orchestr8.cli.from_docker.images import allow_start
 from orchestr8.cli.from_docker.journal import StoppedContainer, SwitchJournal
-from orchestr8.cli.objects.compose_imported import USED
+from orchestr8.cli.from_docker.routes import apply_all
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ProjectObjects
-from orchestr8.cli.objects.compose_routes import apply_all
+from orchestr8.cli.objects.compose_release import cancel_releases
 from orchestr8.compose.from_docker.containers import DockerRestartPolicy
 
 _REMOVAL_SECONDS = 300.0
@@ -47,6 +49,7 @@ def settle(objects: ProjectObjects, journal: SwitchJournal) -> None:
 def finish(objects: ProjectObjects, journal: SwitchJournal) -> None:
     claims.set_state(objects, journal.claims, None)
     claims.release(objects)
+    allow_start(objects, journal.project, False)
     journal.enter("moved")
 
 
@@ -56,6 +59,8 @@ def undo(objects: ProjectObjects, journal: SwitchJournal) -> list[str]:
     journal.enter("undoing")
     if journal.has_started:
         # Both sides must never run at once: they share the bind mounts and the ports.
+        allow_start(objects, journal.project, False)
+        cancel_releases(objects)
         deadline = time.monotonic() + _REMOVAL_SECONDS
         claims.set_state(objects, journal.claims, USED)
         entrances.remove_all(objects, journal, deadline)

@@ -12,7 +12,7 @@ from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
-from orchestr8.api.well_known import HOSTNAME_LABEL, SPARE_DISK
+from orchestr8.api.well_known import COPY_STATE, HOSTNAME_LABEL, SPARE_DISK, USED
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -21,7 +21,6 @@ from orchestr8.cli.from_docker import claims, entrances
 from orchestr8.cli.from_docker.engine import EngineClient
 from orchestr8.cli.host.firewall.ports import firewall_without_ingress
 from orchestr8.cli.host.firewall.services import INGRESS_PORTS
-from orchestr8.cli.objects.compose_imported import COPY_STATE, USED
 from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover

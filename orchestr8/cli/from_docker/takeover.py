@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 import time
-from functools import partial
 from pathlib import Path
 
-from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.cli.deployment.reporting import showing_crash_logs
-from orchestr8.cli.deployment.services import ServiceMonitor
+from orchestr8.api.well_known import USED
+from orchestr8.applications.project_request import UpOptions
+from orchestr8.cli.app_releases import preview_release, run_release
 from orchestr8.cli.display import output
+from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, Failure
 from orchestr8.cli.from_docker import claims, entrances
 from orchestr8.cli.from_docker.engine import EngineClient, listening_ports
-from orchestr8.cli.from_docker.images import copy_image
+from orchestr8.cli.from_docker.images import allow_start, copy_image, record_images
 from orchestr8.cli.from_docker.journal import StoppedContainer, SwitchJournal
 from orchestr8.cli.from_docker.mirror import MirrorRound, TreeMirror
 from orchestr8.cli.from_docker.recovery import stop_containers
+from orchestr8.cli.from_docker.routes import apply_all, validate_route_objects
 from orchestr8.cli.from_docker.survey import TakeoverSurvey
 from orchestr8.cli.host.firewall.ports import open_ingress
-from orchestr8.cli.objects.compose_imported import USED, ImportedImages
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
-from orchestr8.cli.objects.compose_routes import apply_all, validate_route_objects
-from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
-from orchestr8.compose.convert import ConvertedProject
+from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.objects.compose_release import project_release
 from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_config import is_traefik
 from orchestr8.compose.objects import Object, label_value
@@ -37,24 +35,31 @@ _LIVE_ROUNDS = 3  # the first copies, the second verifies, and the third covers 
 class Takeover:
     """Call ``prepare``, ``switch`` and ``open`` in this order. Only ``switch`` affects Docker's project."""
 
-    _up: ComposeUp
-    _conversion: ConvertedProject
-
     def __init__(self, objects: ProjectObjects, docker: EngineClient, survey: TakeoverSurvey, seconds: float) -> None:
         self._objects, self._cluster, self._docker = objects, objects.cluster, docker
         self._survey, self._plan, self._seconds = survey, survey.plan, seconds
         self._routing = route_objects(self._plan.project.name, self._plan.routes, self._plan.owners)
         if self._routing:
             self._routing.append(setup_object(self._plan.project.name, self._plan.setup))
-        self._published: list[Object] = []
+        self._published = list(filter(entrances.is_entrance, self._plan.conversion.objects))
+        self._shown_warnings = set(self._plan.conversion.warnings)
         self._mirrors: dict[str, TreeMirror] = {}
         self._listening: dict[str, set[int]] = {}
-        self._monitor = ServiceMonitor(objects, self._plan.project, {})
+        up = UpOptions(pull="missing", docker_host=survey.hostname)
+        self._request = project_release(
+            self._cluster,
+            self._plan.project,
+            survey.target.sources,
+            seconds,
+            up=up,
+            image_volumes=self._plan.image_volumes,
+        )
 
     def prepare(self) -> SwitchJournal:
         """Validate the objects and copy everything. Return the journal for the switch, which is not stored yet."""
         plan, node = self._plan, self._survey.node
-        self._objects.ensure_namespace(dry_run=False)
+        if not self._objects.has_namespace():
+            self._objects.create_namespace()
         validate_route_objects(self._objects, self._routing)
         for name, image in plan.sources.items():
             copy_image(self._cluster, self._docker, name, image, node)
@@ -69,7 +74,7 @@ class Takeover:
                 self._copy(name, is_live=True)
         for name in self._mirrors:
             echo(f"volume {plan.volumes[name].name} copied to the claim {name}")
-        ImportedImages(self._objects, plan.project.name).record(plan.images)
+        record_images(self._objects, plan.project.name, plan.images)
         if self._survey.firewall_to_open:
             open_ingress(self._survey.firewall_to_open)
         return self._new_journal()
@@ -91,6 +96,7 @@ class Takeover:
         if journal.enables_ingress:
             entrances.set_ingress_enabled(self._cluster, True)
         apply_all(self._objects, [each for each in self._routing if not entrances.is_entrance(each)])
+        allow_start(self._objects, journal.project, True)
         self._start_services()
         self._require_stopped()
 
@@ -118,33 +124,9 @@ class Takeover:
                 claims.create(self._objects, name, labels.get(name, {}), survey.node, size)
 
     def _validate_services(self) -> None:
-        options = UpOptions(
-            chosen=(),
-            wait_seconds=self._seconds,
-            pull="missing",
-            force_recreate=False,
-            allow_data_loss=False,
-            remove_orphans=False,
-            dry_run=False,
-            built_volumes=self._plan.image_volumes,
-            shown_warnings=self._plan.conversion.warnings,
-            check=self._monitor.check_health,
-            adjust=self._keep_on_this_node,
-        )
-        self._up = ComposeUp(self._objects, self._plan.project, self._survey.target.sources, options)
-        conversion = self._up.prepare()
-        assert conversion is not None
-        self._conversion = conversion
-        for documents in conversion.services.values():
-            self._published += filter(entrances.is_entrance, documents)
-            documents[:] = [each for each in documents if not entrances.is_entrance(each)]
-
-    def _keep_on_this_node(self, conversion: ConvertedProject) -> None:
-        """Clients of a host port know only this node's address."""
-        for *_, workload in conversion.services.values():
-            pod = workload["spec"]["template"]["spec"]
-            if _has_host_ports(workload) and workload["kind"] != "DaemonSet":
-                pod["nodeSelector"] = pod.get("nodeSelector", {}) | {HOSTNAME_LABEL: self._survey.hostname}
+        plan = preview_release(self._cluster, self._request)
+        output.print_warnings(each for each in plan.warnings if each not in self._shown_warnings)
+        self._shown_warnings.update(plan.warnings)
 
     def _copy(self, claim: str, *, is_live: bool) -> MirrorRound:
         volume = self._plan.volumes[claim].name
@@ -203,14 +185,22 @@ class Takeover:
                 raise Failure(f"another program has started {each.name} in Docker", "stop that program", _CONFLICT)
 
     def _start_services(self) -> None:
-        deadline = self._up.deadline = time.monotonic() + self._seconds
+        deadline = time.monotonic() + self._seconds
+        run_release(self._cluster, self._request, _PrinterWithoutRepeats(self._shown_warnings))
         backends = [each for each in (*self._routing, *self._published) if each["kind"] == "Service"]
-        check = partial(self._monitor.check_health, list(self._plan.project.services))
-        with showing_crash_logs(self._cluster, partial(self._objects.of_kinds, *WORKLOADS)):
-            with self._monitor.blaming_crashes():
-                self._up.apply(self._conversion)
-                self._monitor.wait_until_stable(deadline)
-                entrances.wait_for_listeners(self._objects, backends, self._listening, check, deadline)
+        entrances.wait_for_listeners(self._objects, backends, self._listening, deadline)
+
+
+class _PrinterWithoutRepeats(OutputPrinter):
+    """Omits the warnings that the plan has shown, or has left out because the move resolves them."""
+
+    def __init__(self, shown: set[str]) -> None:
+        super().__init__()
+        self._shown = shown
+
+    def print_line(self, kind: str, text: str) -> None:
+        if text not in self._shown:
+            super().print_line(kind, text)
 
 
 def _has_host_ports(workload: Object) -> bool:

@@ -12,16 +12,13 @@ from pathlib import Path
 
 import click
 
-from orchestr8.api.encoding import codec
-from orchestr8.api.storage.volume import node_of
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.client.resources import Resource
 from orchestr8.compose.convert import BIND_NODE, NO_NODE
-from orchestr8.compose.file_versions import REVISION_KINDS, files_of_revisions
 from orchestr8.compose.live import annotation
-from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, Object, label_value
+from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, Object, label_value, object_name
 from orchestr8.errors import AlreadyExists, Forbidden, NotFound
 
 WORKLOADS = ("Deployment", "DaemonSet", "Job")
@@ -41,7 +38,7 @@ class ProjectObjects:
     """The objects of one project in the cluster's current namespace."""
 
     def __init__(self, cluster: Cluster, project: str) -> None:
-        self.cluster = cluster
+        self.cluster, self.application = cluster, object_name(project)
         self.selector = f"{PROJECT_LABEL}={label_value(project)}"
         self.inspection_labels = {_INSPECTION_LABEL: label_value(project)}
 
@@ -78,50 +75,20 @@ class ProjectObjects:
                 return []
             raise
 
-    def without_files_of_revisions(self, documents: list[Object]) -> list[Object]:
-        """Leave out the Secrets and ConfigMaps that a rollback may need."""
-        others = [each for each in documents if each["kind"] not in ("Secret", "ConfigMap")]
-        if others == documents:
-            return documents
+    def has_namespace(self) -> bool:
         try:
-            resources = [self.cluster.find(kind.lower()) for kind in REVISION_KINDS]
-            needed = files_of_revisions(
-                revision
-                for each in resources
-                for revision in self.cluster.list(each, self.cluster.namespace, labelSelector=self.selector)
-            )
-        except Forbidden:
-            return others
-        return [each for each in documents if key_of(each) not in needed]
-
-    def ensure_namespace(self, dry_run: bool) -> bool:
-        """Create the namespace if it is missing, and return whether it exists."""
-        name = self.cluster.namespace
-        try:
-            if self.get("Namespace", name):
-                return True
+            return self.get("Namespace", self.cluster.namespace) is not None
         except Forbidden:
             return True  # a user who may not read it may not create it either
-        if not dry_run:
-            with contextlib.suppress(AlreadyExists):
-                body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
-                self.cluster.api.request("POST", self.resource("Namespace").path(None), body)
-        click.echo(f"namespace/{name} created" + (" (dry run)" if dry_run else ""))
-        return not dry_run
 
-    def claim_nodes(self) -> dict[str, str]:
-        """Return the node of each bound claim in the namespace, or "" if its volume is not on one node."""
-        nodes = {}
-        with contextlib.suppress(Forbidden):
-            for each in self.cluster.list(self.resource("PersistentVolume"), None):
-                volume = codec.from_builtins("PersistentVolume", each)
-                claim = volume.spec.claim_ref
-                if claim is not None and claim.namespace == self.cluster.namespace and volume.status.phase == "Bound":
-                    nodes[claim.name or ""] = node_of(volume)
-        return nodes
+    def create_namespace(self) -> None:
+        with contextlib.suppress(AlreadyExists):
+            body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.cluster.namespace}}
+            self.cluster.api.request("POST", self.resource("Namespace").path(None), body)
+            click.echo(f"namespace/{self.cluster.namespace} created")
 
     def inspection_pods(self) -> list[Object]:
-        """Return the inspection pods, which remain if `up` or `pull` was killed."""
+        """Return the temporary pods that a killed command has left."""
         selector = f"{_INSPECTION_LABEL}={self.inspection_labels[_INSPECTION_LABEL]}"
         return list(self.cluster.list(self.resource("Pod"), self.cluster.namespace, labelSelector=selector))
 

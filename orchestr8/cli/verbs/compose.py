@@ -2,34 +2,36 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
-from orchestr8.cli.builds.compose import build_project, keep_built_images, use_last_builds
-from orchestr8.cli.builds.request import BuiltImage
+from orchestr8.applications.project_request import UpOptions
+from orchestr8.cli.app_releases import run_release
+from orchestr8.cli.builds.compose import build_request, services_without_image
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import reporting_errors
-from orchestr8.cli.objects.compose_images import ProjectImages
-from orchestr8.cli.objects.compose_imported import ImportedImages
+from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_release import cancel_releases, prepare_release, project_release, show_preview
 from orchestr8.cli.objects.compose_status import require_services, service_containers, show_pods
-from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
-from orchestr8.cli.objects.image_inspection import list_nodes
 from orchestr8.cli.options import option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
+from orchestr8.compose.builds import built_services
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST
 from orchestr8.compose.live import service_of, services_in
 from orchestr8.compose.objects import Object, object_name
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 # Docker Compose commands that we do not implement, and their replacements.
 _REPLACEMENTS = {
@@ -159,25 +161,20 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
         return
     if options["undo"] or options["yes"]:
         raise click.UsageError("--undo and --yes require --from-docker")
-    flags = {name: options[name] for name in ("pull", "force_recreate", "allow_data_loss", "remove_orphans", "dry_run")}
-    wait_seconds, built = duration_seconds(timeout), dict[str, BuiltImage]()
-    project = load(_options(), services)
+    flags = {name: options[name] for name in ("pull", "force_recreate", "allow_data_loss", "remove_orphans")}
+    seconds, project = duration_seconds(timeout), load(_options(), services)
     objects = _project_objects(cluster, project.name)
-    if options["build"]:
-        project, built = build_project(
-            objects, project, **{key: options[key] for key in ("dry_run", "local", "no_cache")}
-        )
+    sources = BindSources(objects.bind_node(bind_node), read_local)
+    request = project_release(cluster, project, sources, seconds, up=UpOptions(chosen=services, **flags))
+    names = built_services(project) if options["build"] else services_without_image(objects, project)
+    builds = {
+        name: build_request(project, name, local=options["local"], no_cache=options["no_cache"]) for name in names
+    }
+    request = replace(prepare_release(objects, request, builds, dry_run=options["dry_run"]), deleted_data="warn")
+    if options["dry_run"]:
+        show_preview(objects, ChangeSender(None, "client"), request)
     else:
-        project = keep_built_images(objects, project)
-    imported = ImportedImages(objects, project.name)
-    project, unbuilt = use_last_builds(objects, imported.use_in(project, options["pull"]))
-    if unbuilt:
-        project, built = build_project(objects, project, dry_run=options["dry_run"], only=unbuilt)
-    volumes = {each.name: each.volumes for each in built.values()}
-    up_options = UpOptions(chosen=services, wait_seconds=wait_seconds, built_volumes=volumes, **flags)
-    ComposeUp(objects, project, BindSources(objects.bind_node(bind_node), read_local), up_options).run()
-    if not options["dry_run"]:
-        imported.forget_outdated()
+        run_release(cluster, request)
         show_pods(objects, services)
 
 
@@ -208,15 +205,14 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
 
     The next `up` replaces the pods whose image has changed.
     """
-    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
-    project = load(_options(), services)
+    seconds, project = duration_seconds(timeout), load(_options(), services)
     objects = _project_objects(cluster, project.name)
-    imported = ImportedImages(objects, project.name)
-    project, _unbuilt = use_last_builds(objects, imported.use_in(keep_built_images(objects, project), "always"))
-    conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
-    objects.ensure_namespace(dry_run=False)
-    ProjectImages(objects, conversion, list_nodes(cluster), deadline).pull(services or project.services)
-    imported.forget_outdated()
+    sources = BindSources(objects.bind_node(bind_node), read_local)
+    options = UpOptions(chosen=services, pull="always", only_pull=True)
+    request = project_release(cluster, project, sources, seconds, up=options)
+    if not objects.has_namespace():
+        objects.create_namespace()
+    run_release(cluster, request)
 
 
 @compose.command(epilog="Example: orchestr8 compose ps web")
@@ -270,12 +266,19 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:
     """Remove the project or some of its services.
 
-    Volumes are kept unless you pass -v.
+    Volumes are kept unless you pass -v. An unfinished `up` or `deploy` is cancelled first.
     """
-    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
-    objects = _project_objects(cluster)
-    found = objects.of_kinds(*KINDS)
-    found = _filter_by_service(found, services) if services else [*found, *objects.inspection_pods()]
+    seconds, objects = duration_seconds(timeout), _project_objects(cluster)
+
+    def find_objects() -> list[Object]:
+        found = objects.of_kinds(*KINDS)
+        return _filter_by_service(found, services) if services else [*found, *objects.inspection_pods()]
+
+    found = find_objects()  # a mistyped service must not cancel anything
+    with contextlib.suppress(Forbidden):  # the master then refuses to delete the workloads of a running release
+        if not dry_run and cancel_releases(objects):
+            found = find_objects()
+    deadline = cluster.clock.monotonic_seconds() + seconds
     kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
     claims = [each["metadata"]["name"] for each in found if each["kind"] == CLAIM and volumes]
     announce_deletion(cluster, [objects.ref(CLAIM, name) for name in claims])

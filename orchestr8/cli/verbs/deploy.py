@@ -207,7 +207,9 @@ def _deploy_directory(
 
         _refuse(options, _CONTAINER_OPTIONS, "a Compose file: set it in that file, or add --dockerfile Dockerfile")
         chosen = ProjectOptions(**{field.name: options[field.name] for field in dataclasses.fields(ProjectOptions)})
-        deploy_project(cluster, sender, given, chosen, wait_seconds)
+        deploy_project(
+            cluster, sender, given, chosen, wait_seconds, source=upload_source(directory, origin, options, None)
+        )
         return
     _refuse(options, ("service", "profile"), "a single container")
     origin = replace(origin, dockerfile=dockerfile_name(options["dockerfile"]))

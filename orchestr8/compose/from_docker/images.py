@@ -5,6 +5,7 @@ They do not keep their names, because a tag such as postgres:17 would change the
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 from collections.abc import Mapping
 
@@ -13,6 +14,7 @@ import msgspec
 from orchestr8.compose.objects import object_name, repository_of
 from orchestr8.compose.project import Project
 
+DOCKER_STOPPED = "compose.orchestr8.io/docker-stopped"  # on the ConfigMap, while a move may start the services
 _ID_CHARS = 12
 
 
@@ -22,6 +24,20 @@ class ImportedImage(msgspec.Struct, frozen=True):
     written: str
     name: str
     architecture: str
+
+
+def imports_name(project: str) -> str:
+    """Return the name of the ConfigMap with each service's ImportedImage. It outlives `compose down`."""
+    return object_name(project, "docker-images")
+
+
+def read_imports(data: Mapping[str, str]) -> dict[str, ImportedImage]:
+    """Return the valid entries of that ConfigMap, which users can edit."""
+    images = {}
+    for name, text in data.items():
+        with contextlib.suppress(msgspec.MsgspecError):
+            images[name] = msgspec.json.decode(text, type=ImportedImage)
+    return images
 
 
 def imported_name(namespace: str, docker_name: str, image_id: str) -> str:

@@ -5,11 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.operation import NOTE
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.hosts import HostChange, ingress_hosts
 from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.applications.release_request import release_command_of
 from orchestr8.applications.restore_point import choose_restore_point
 from orchestr8.applications.update import writable_volumes

@@ -24,12 +24,12 @@ from orchestr8.applications.objects import Document, main_container
 from orchestr8.applications.plan import ObjectKey, PlannedWorkload, ReleasePlan, object_key
 from orchestr8.applications.release_request import ReleaseResult
 from orchestr8.applications.update import CLAIM
+from orchestr8.compose.from_docker.images import imports_name
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command, followers, rollout
 from orchestr8.master.applications.claims import create_with_data
 from orchestr8.master.applications.facts import warn_about_unapplied_values
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
-from orchestr8.master.applications.planners.project import imports_name
 from orchestr8.master.applications.planners.selection import planner_for
 from orchestr8.master.applications.pods import Workload, find_workload
 from orchestr8.master.applications.preparation import prepare_release

@@ -8,9 +8,8 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import Removal, object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.objects import object_name
 from orchestr8.master.access.identity import Identity

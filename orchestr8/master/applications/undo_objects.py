@@ -9,10 +9,9 @@ from orchestr8.api.apply.last_applied import LAST_APPLIED, last_applied
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.well_known import NON_REVISION_ANNOTATIONS
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, revisions_among
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.hosts import reverted_ingress
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
-from orchestr8.applications.plan import Removal
+from orchestr8.applications.plan import WORKLOAD_KINDS, Removal
 from orchestr8.applications.update import added_port_name
 from orchestr8.manifests.export import as_manifest
 from orchestr8.master.apiserver.object_client import RequestRejected

@@ -6,9 +6,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from orchestr8.api.apply.server_side import user_content
 from orchestr8.api.operation import TIMED_OUT
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import ObjectKey, ReleasePlan, Removal, object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, Removal, object_key
 from orchestr8.applications.update import CLAIM
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.applying import apply_object

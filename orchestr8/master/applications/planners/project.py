@@ -14,9 +14,8 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
-from orchestr8.applications.clone import WORKLOAD_KINDS
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
-from orchestr8.applications.plan import ObjectKey, ReleasePlan, images_of, object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import BUNDLE_PART, ProjectRequest, UpOptions
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
@@ -24,6 +23,7 @@ from orchestr8.compose.cluster_inputs import RECREATED, volume_paths
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.file_versions import REVISION_KINDS, files_of_revisions
 from orchestr8.compose.for_release import ConversionRequest, ProjectConversion
+from orchestr8.compose.from_docker.images import DOCKER_STOPPED, imports_name
 from orchestr8.compose.from_docker.traefik import ROUTE_LABEL
 from orchestr8.compose.inputs_digest import digest_of, recorded_key
 from orchestr8.compose.live import annotation
@@ -81,6 +81,7 @@ class ProjectPlanner(Planner):
         for each in plan.workloads:
             await self._record_release(each.objects[-1], session)
         if session is not None and up.docker_host:  # the move lets clients in once it has checked the services
+            await _check_docker_is_stopped(api, source.name)
             closed = [
                 each for each in plan.shared if each.get("spec", {}).get("type") not in ("LoadBalancer", "NodePort")
             ]
@@ -130,11 +131,7 @@ class ProjectPlanner(Planner):
         """Pull and inspect the images, and convert the project again if that changes anything."""
         up, containers, conversion = self._up, before.objects.containers, before
         # Inspecting a new build could wait for its copy on a node that will not run it.
-        known = (
-            source.image_volumes
-            | up.image_volumes
-            | {each.image: each.details.volumes for each in source.builds.values()}
-        )
+        known = source.image_volumes | {each.image: each.details.volumes for each in source.builds.values()}
         findings = ImageFindings(
             {name: volume_paths(known[each["image"]]) for name, each in containers.items() if each["image"] in known}
         )
@@ -195,8 +192,10 @@ class ProjectPlanner(Planner):
             set_annotation(workload, name, values.get(name, ""))
 
 
-def imports_name(project: str) -> str:
-    return object_name(project, "docker-images")
+async def _check_docker_is_stopped(api: RequesterApi, project: str) -> None:
+    """The request of a killed command may arrive after the project has gone back to Docker."""
+    if DOCKER_STOPPED not in annotations_of(await api.find("ConfigMap", imports_name(project)) or {}):
+        raise Conflict(f"Docker may still run {project}: move it with `orchestr8 compose up --from-docker`")
 
 
 async def _read_bundle(api: RequesterApi, session: ReleaseSession | None, source: ProjectRequest) -> bytes:

@@ -88,7 +88,7 @@ def test_files_may_vanish_or_change_after_hashing(tmp_path: Path) -> None:
     before = context.digest()
     (source / "gone").unlink()
     after = context_of(source, {"grows": "333", "shrinks": ""}).digest()
-    context.pack(packed := io.BytesIO())
+    context.pack(packed := io.BytesIO(), "web")
     with tarfile.open(fileobj=io.BytesIO(packed.getvalue())) as tar:
         files = {each.name: tar.extractfile(each).read() for each in tar}
     assert files == {"Dockerfile": b"FROM scratch", "grows": b"333", "shrinks": b""}
@@ -117,3 +117,10 @@ def test_an_oversized_context_names_its_largest_entry(tmp_path: Path) -> None:
     with pytest.raises(Failure, match="1024 MiB") as raised:
         BuildContext(tmp_path, None)
     assert raised.value.hint.endswith("videos")
+
+
+def test_two_builds_of_one_directory_do_not_share_an_archive(tmp_path: Path) -> None:
+    context = context_of(tmp_path / "source", {})
+    context.pack(web := io.BytesIO(), "web")
+    context.pack(worker := io.BytesIO(), "worker")
+    assert web.getvalue() != worker.getvalue()

@@ -11,17 +11,8 @@ from orchestr8.cli.deps import BlockingClock
 from orchestr8.cli.failures import Failure
 
 
-@pytest.mark.parametrize(
-    ("loaded", "needed", "missing"),
-    [
-        (["w1"], set(), ""),
-        (["w1"], {"w1", "down"}, ""),
-        (["w1"], {"w2"}, "w2"),
-        ([], set(), "w1, w2, w3"),
-        (["w1"], None, "w2, w3"),
-    ],
-)
-def test_only_the_needed_nodes_delay_a_rollout(loaded, needed, missing):
+@pytest.mark.parametrize(("loaded", "missing"), [(["w1", "w2", "w3"], ""), ([], "w1, w2, w3"), (["w1"], "w2, w3")])
+def test_every_ready_node_must_load_the_image(loaded, missing):
     response = {
         "nodes": ["w1", "w2", "w3"],
         "status": {"nodes": [{"node": each, "state": "Loaded"} for each in loaded]},
@@ -29,6 +20,6 @@ def test_only_the_needed_nodes_delay_a_rollout(loaded, needed, missing):
     cluster = SimpleNamespace(api=SimpleNamespace(get=lambda path: response), clock=BlockingClock())
     if missing:
         with pytest.raises(Failure, match=f"on: {missing}$"):
-            wait_for_nodes(cluster, "image", [], 0, needed)
+            wait_for_nodes(cluster, "image", [], 0)
     else:
-        assert wait_for_nodes(cluster, "image", [], 0, needed)[1] == {}
+        assert wait_for_nodes(cluster, "image", [], 0)[1] == {}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -16,15 +17,27 @@ import yaml
 from click.testing import CliRunner, Result
 
 from orchestr8.api import kinds
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
-from orchestr8.api.well_known import BEFORE_MIGRATION
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.operation import STORED_KIND
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
+from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.main import main
-from orchestr8.cli.objects import compose_routes, compose_up
+from orchestr8.compose import for_release
 from orchestr8.compose.convert import convert
 from orchestr8.compose.file_versions import overwritten_files_warnings
+from orchestr8.compose.from_docker import traefik
+from orchestr8.compose.from_docker.images import DOCKER_STOPPED
 from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
+from orchestr8.master.applications import release
+from orchestr8.master.applications.planners import conversion, project_checks
+from orchestr8.master.leader_tasks import JOB_SOURCES
+from orchestr8.master.operations.runner import run_operations
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.apiserver.local_api import Api
 from tests.support.compose import edits
@@ -52,7 +65,7 @@ class Shop:
     async def __call__(self, line: str, code: int = 0) -> Result:
         around = {"KUBECONFIG": str(self._kubeconfig), "HOME": str(self._kubeconfig.parent)}
         result = await trio.to_thread.run_sync(partial(CliRunner().invoke, main, f"compose {line}".split(), env=around))
-        assert result.exit_code == code, (result.output, result.exception)
+        assert result.exit_code == code, f"{result.output}{result.exception!r}"
         return result
 
     async def changes(self, line: str) -> list[str]:
@@ -60,9 +73,18 @@ class Shop:
         return [each for each in (await self(line)).stdout.splitlines() if each.endswith(verbs)]
 
     def names(self) -> set[str]:
+        return {f"{kind}/{name}" for kind, namespace, name in self.versions() if namespace == "shop"}
+
+    def versions(self) -> dict[tuple[str, str, str], str]:
+        """Return the version of every object, except for the releases and their events."""
         view = self.api.store.view()
-        objects = ((kind, each.obj.metadata) for kind in view.kinds() for each in view.stored_list(kind))
-        return {f"{kind}/{metadata.name}" for kind, metadata in objects if metadata.namespace == "shop"}
+        objects = (
+            (kind, each.obj.metadata)
+            for kind in view.kinds()
+            if kind not in (STORED_KIND, "Event")
+            for each in view.stored_list(kind)
+        )
+        return {(kind, each.namespace, each.name): each.resource_version for kind, each in objects}
 
     def state(self, namespace: str) -> dict[str, dict]:
         stored = (each.obj for kind in edits.KINDS for each in self.api.store.view().stored_list(kind))
@@ -75,6 +97,8 @@ class Shop:
                     await self._finish(each)
 
     async def _finish(self, document: dict) -> None:
+        if document["kind"] == "Operation":
+            return
         kind, metadata = kinds.by_name(document["kind"]), document["metadata"]
         root = "/apis" if kind.group else "/api"
         path = f"{root}/{kind.api_version}/namespaces/{metadata.get('namespace')}/{kind.plural}/{metadata['name']}"
@@ -96,6 +120,10 @@ class Shop:
 
 @pytest.fixture(autouse=True)
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def convert_in_process(message: bytes, user: str) -> bytes:
+        return for_release.answer(message)
+
+    monkeypatch.setattr(conversion, "run_child", convert_in_process)
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     write({"compose.yaml": PROJECT})
@@ -103,10 +131,12 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @asynccontextmanager
 async def running() -> AsyncIterator[Shop]:
-    api = Api()
+    api, key = Api(), {"key": RecoveryKey(bytes(32)).text().encode()}
+    api.store.put(Secret(metadata=ObjectMeta(name=KEY_NAME, namespace="kube-system"), data=key))
     async with kubectl_for(api, Path.cwd().parent) as kubectl, trio.open_nursery() as nursery:
         shop = Shop(api, kubectl.kubeconfig())
         nursery.start_soon(shop.play_controllers)
+        nursery.start_soon(run_operations, api.store, api.deps, JOB_SOURCES)
         yield shop
         nursery.cancel_scope.cancel()
 
@@ -114,8 +144,9 @@ async def running() -> AsyncIterator[Shop]:
 async def test_second_up_applies_only_the_changes() -> None:
     async with running() as shop:
         await shop("--profile debug up -d")
+        versions = shop.versions()
+        assert await shop.changes("up") == [] and shop.versions() == versions
         revision = shop.api.store.revision
-        assert await shop.changes("up") == [] and shop.api.store.revision == revision
         write({"compose.yaml": PROJECT.replace('ports: ["8080:80"], ', "").replace("setup:1", "setup:2")})
         assert "service/web-published deleted (dry run)" in (await shop("up --dry-run")).stdout
         assert shop.api.store.revision == revision
@@ -172,9 +203,9 @@ async def test_a_project_that_cannot_run_changes_nothing(text: str, code: int, m
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         await shop.api.request("POST", f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "mine"}, "spec": spec})
         write({"compose.yaml": text})
-        revision = shop.api.store.revision
+        versions = shop.versions()
         assert message in (await shop("up", code)).stderr
-        assert shop.api.store.revision == revision
+        assert shop.versions() == versions
 
 
 async def test_service_waits_for_dependencies_and_a_failed_job_is_rerun() -> None:
@@ -294,7 +325,9 @@ async def test_digest_of_secrets_is_keyed_without_replacing_the_pods_of_a_releas
         assert not set(digests("shop")) & set(keyed)
 
         with pytest.MonkeyPatch.context() as patch:  # tests/integration/compose compares this with the release
-            patch.setattr(compose_up, "convert", lambda *given: convert(*given[:2], replace(given[2], digest_key=None)))
+            patch.setattr(
+                for_release, "convert", lambda *given: convert(*given[:2], replace(given[2], digest_key=None))
+            )
             await shop("up -n released")
         plain = digests("released")
         assert await shop.changes("up -n released") == ["secret/shop-inputs-digest-key created"]
@@ -324,7 +357,7 @@ async def test_each_revision_keeps_its_env_files_secrets_and_configs(is_from_rel
         with pytest.MonkeyPatch.context() as patch:
             if is_from_release:
                 patch.setattr(
-                    compose_up, "convert", lambda *given: convert(*given[:2], replace(given[2], digest_key=None))
+                    for_release, "convert", lambda *given: convert(*given[:2], replace(given[2], digest_key=None))
                 )
             good = await up_with("good")
         assert await up_with("good") == good
@@ -350,32 +383,77 @@ def test_a_rollback_warns_of_values_that_a_release_has_overwritten(digest: str, 
     assert ("secret/web-env-file may have been overwritten" in "".join(warnings)) == warns
 
 
-async def test_a_restore_point_is_requested_before_a_changed_job_runs() -> None:
+async def test_a_restore_point_is_requested_before_a_changed_job_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def take_restore_point(deps: object, workload: Deployment, new_image: str) -> None:
+        points.append((workload.metadata.name, new_image, shop.versions()))
+
+    points: list[tuple] = []
+    monkeypatch.setattr(release, "take_restore_point", take_restore_point)
     async with running() as shop:
         write({"compose.yaml": PROJECT.replace("services:", "services:\n  store: {image: 'store:1'}")})
         await shop("up")
-        revision = shop.api.store.revision
+        versions = shop.versions()
         write(
             {"compose.yaml": Path("compose.yaml").read_text().replace("web:1", "web:2").replace("setup:1", "setup:2")}
         )
         await shop("up")
-        async with shop.api.store.watch(revision) as changes:
-            first = (await anext(aiter(changes)))[0].after.obj.metadata
-        assert (first.name, first.annotations[BEFORE_MIGRATION].split()[1:]) == ("web", ["web:2", "setup:2"])
-        assert BEFORE_MIGRATION not in shop.state("shop")["Deployment/web"]["annotations"]
+        assert points == [("web", "web:2", versions)]
 
 
-async def test_an_interrupted_update_says_what_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_interrupted_update_continues_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
     async with running() as shop:
         await shop("up")
         write({"compose.yaml": PROJECT.replace("web:1", "web:2")})
-        monkeypatch.setattr(compose_up.ServiceWaiter, "wait_until_up", interrupt)
-        text = " ".join((await shop("up", code=1)).stderr.split())  # only the real entry point makes it 130
-        assert "only partly updated" in text and "run the same command again" in text
-        assert "orchestr8 rollback deployment.apps/web -n shop" in text and "setup" not in text.partition("Changed")[2]
+        with monkeypatch.context() as patch:
+            patch.setattr(OutputPrinter, "print_lines", interrupt)
+            text = (await shop("up", code=1)).stderr  # only the real entry point makes it 130
+        assert "continues in the cluster" in text and "orchestr8 rollout cancel release-shop-" in text
+        assert await shop.changes("up") == []
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "message"),
+    [
+        ("services: {web: {build: ., runtime: kata}}", 9, "runtime: not supported"),
+        ("services: {web: {build: missing}}", 4, "must be a directory"),
+        ("services: {web: {build: .}}", 1, "Dockerfile does not exist"),
+        (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "create namespace shop"),
+    ],
+    ids=["key", "context", "dockerfile", "external"],
+)
+async def test_a_mistake_leaves_no_namespace_behind(text: str, code: int, message: str) -> None:
+    write({"compose.yaml": text})
+    async with running() as shop:
+        revision = shop.api.store.revision
+        assert message in (await shop("up --build", code)).stderr and shop.api.store.revision == revision
+
+
+async def test_large_files_are_previewed_and_copied_into_a_new_namespace() -> None:
+    Path("file").write_bytes(content := random.Random(0).randbytes(400_000))
+    write({"compose.yaml": one_service("secrets: [key]", "secrets: {key: {file: file}}")})
+    async with running() as shop:
+        revision = shop.api.store.revision
+        assert "web created (dry run)" in (await shop("up --dry-run")).stdout and shop.api.store.revision == revision
+        await shop("up")
+        assert any(content in each.data.values() for each in shop.api.store.view().list(Secret, "shop"))
+
+
+async def test_the_release_of_a_move_starts_only_while_docker_is_stopped() -> None:
+    async def release_project() -> dict:
+        project = {"name": "shop", "text": PROJECT, "up": {"dockerHost": "w1"}}
+        body = {"application": {"name": "shop", "image": ""}, "project": project}
+        return json.loads((await shop.api.call("POST", "/orchestr8/v1/app-releases/shop", body)).body.splitlines()[-1])
+
+    async with running() as shop:
+        await shop.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
+        assert "Docker may still run shop" in (await release_project())["error"]["message"] and not shop.names()
+        metadata = {"name": "shop-docker-images", "annotations": {DOCKER_STOPPED: "true"}}
+        await shop.api.request("POST", f"{SHOP}/configmaps", {"metadata": metadata})
+        assert "result" in await release_project()
+        assert {"Deployment/web", "Service/web-published"} & shop.names() == {"Deployment/web"}
 
 
 async def test_an_image_from_docker_is_kept_until_the_file_names_another() -> None:
@@ -395,6 +473,10 @@ async def test_an_image_from_docker_is_kept_until_the_file_names_another() -> No
             assert image() == name
 
 
+async def host_report(api: object, host: str) -> dict:
+    return {"taken": host == "taken.org", "problems": {}, "enabled": True, "acme": False}
+
+
 async def test_the_ingresses_of_a_moved_project_follow_its_labels(monkeypatch: pytest.MonkeyPatch) -> None:
     def write_rules(**rules: str) -> None:
         labels = {name: {f"traefik.http.routers.{name}.rule": rule} if rule else {} for name, rule in rules.items()}
@@ -404,8 +486,7 @@ async def test_the_ingresses_of_a_moved_project_follow_its_labels(monkeypatch: p
     def hosts() -> list[str]:
         return sorted(each.obj.spec.rules[0].host for each in shop.api.store.view().stored_list("Ingress"))
 
-    report = {"taken": False, "problems": {}, "enabled": True, "acme": False}
-    monkeypatch.setattr(compose_routes.HttpsSite, "report", lambda site: report | {"taken": site.host == "taken.org"})
+    monkeypatch.setattr(project_checks, "read_host_report", host_report)
     setup = TraefikSetup(settings={}, middlewares={}, exposed_ports={"web": ["80/tcp"], "api": ["81/tcp"]})
     write_rules(web="Host(`web.org`)", api="Host(`api.org`)")
     async with running() as shop:
@@ -413,13 +494,13 @@ async def test_the_ingresses_of_a_moved_project_follow_its_labels(monkeypatch: p
         await shop.api.request("POST", f"{SHOP}/secrets", setup_object("shop", setup))
         assert "create an Ingress" not in (await shop("up")).stderr and hosts() == ["api.org", "web.org"]
         assert await shop.changes("up") == []
-        revision = shop.api.store.revision
+        versions = shop.versions()
         for rule, code in (("Host(`new.org`) && ClientIP(`192.0.2.1`)", 9), ("Host(`taken.org`)", 4)):
             write_rules(web=rule, api="")
             await shop("up", code=code)
         write_rules(web="Host(`new.org`)")
         await shop("up --dry-run")
-        assert shop.api.store.revision == revision
+        assert shop.versions() == versions
         await shop("up")
         assert hosts() == ["api.org", "new.org"], "a service that still runs keeps its route"
         await shop("up --remove-orphans")
@@ -440,14 +521,13 @@ async def test_up_replaces_the_paths_and_annotations_of_release_0_2(monkeypatch:
 
     labels = {"traefik.http.routers.web.rule": "Host(`web.org`) && PathPrefix(`/admin`)"}
     write({"compose.yaml": json.dumps({"services": {"web": {"image": "web:1", "labels": labels}}})})
-    report = {"taken": False, "problems": {}, "enabled": True, "acme": False}
-    monkeypatch.setattr(compose_routes.HttpsSite, "report", lambda site: report)
+    monkeypatch.setattr(project_checks, "read_host_report", host_report)
     setup = TraefikSetup(settings={}, middlewares={}, exposed_ports={"web": ["80/tcp"]})
     async with running() as shop:
         await shop("up")
         await shop.api.request("POST", f"{SHOP}/secrets", setup_object("shop", setup))
         with monkeypatch.context() as patch:
-            patch.setattr(compose_routes.traefik, "route_objects", old_objects)
+            patch.setattr(traefik, "route_objects", old_objects)
             await shop("up")
         await shop("up")
         (ingress,) = (each.obj for each in shop.api.store.view().stored_list("Ingress"))

@@ -1,0 +1,99 @@
+"""Request, preview or cancel the release of a Compose project, which the leader runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import click
+from msgspec.structs import replace
+
+from orchestr8.applications.objects import DeployOptions
+from orchestr8.applications.project_request import ProjectRequest
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.cli.app_releases import find_releasing_master, preview_release, unfinished_releases
+from orchestr8.cli.builds.compose import service_builds
+from orchestr8.cli.builds.images import ImageBuild
+from orchestr8.cli.builds.request import BuildRequest
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.display.operation_output import OutputPrinter
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.volumes.common import operation_path, run_with_progress
+from orchestr8.compose.bundle import pack
+from orchestr8.compose.objects import object_name
+from orchestr8.compose.project import Project
+from orchestr8.compose.storage import BindSources
+from orchestr8.errors import Orchestr8Error
+from orchestr8.manifests.export import as_manifest
+
+_VERBS = {"create": "created", "recreate": "created", "update": "configured", "keep": "unchanged", "delete": "deleted"}
+
+
+def project_release(
+    cluster: Cluster, project: Project, sources: BindSources, seconds: float, **fields: Any
+) -> ReleaseRequest:
+    """``fields`` are those of ProjectRequest. Raises ManifestError, or Failure if no master could run the release."""
+    bundle = pack(project, sources)
+    find_releasing_master(cluster)
+    return ReleaseRequest(
+        application=DeployOptions(name=object_name(project.name), image="", namespace=cluster.namespace),
+        project=ProjectRequest(name=project.name, bundle=bundle, **fields),
+        timeout_seconds=seconds,
+    )
+
+
+def prepare_release(
+    objects: ProjectObjects, request: ReleaseRequest, sources: Mapping[str, BuildRequest], *, dry_run: bool = False
+) -> ReleaseRequest:
+    """Check every Dockerfile, create the namespace and upload the contexts. Return the request with its builds."""
+    assert request.project is not None
+    project, builds = request.project, {name: ImageBuild(objects.cluster, each) for name, each in sources.items()}
+    if dry_run or not objects.has_namespace():
+        request = replace(request, project=replace(project, builds=service_builds(builds, dry_run=True)))
+        if dry_run:
+            return request
+        preview_release(objects.cluster, request)  # a project that is refused leaves no namespace behind
+        objects.create_namespace()
+    return replace(request, project=replace(project, builds=service_builds(builds, dry_run=False)))
+
+
+def show_preview(objects: ProjectObjects, sender: ChangeSender, request: ReleaseRequest) -> None:
+    plan = preview_release(objects.cluster, request)
+    for step in plan.steps:
+        if step.action != "delete" or not sender.has_format:
+            sender.show(objects.ref(*key_of(step.object)), as_manifest(step.object), _VERBS[step.action])
+    if sender.is_dry:
+        output.print_warnings(plan.warnings)
+        click.echo(
+            "A dry run does not inspect images, so it shows no newer image and no claim for a new VOLUME.", err=True
+        )
+
+
+class _SilentPrinter(OutputPrinter):
+    def print_lines(self, lines: Iterable[tuple[int, str, str]]) -> None:
+        pass
+
+
+def cancel_releases(objects: ProjectObjects) -> bool:
+    """Cancel the project's releases, and wait until none can start a service. Return whether there were any."""
+    cluster = objects.cluster
+
+    def unfinished() -> list[str]:
+        return [
+            each["metadata"]["name"] for each in unfinished_releases(cluster, cluster.namespace, objects.application)
+        ]
+
+    for name in reversed(names := unfinished()):  # otherwise the next one would start
+        echo(f"Cancelling operation {name}", err=True)
+        try:
+            run_with_progress(
+                cluster, f"{operation_path(cluster.namespace, name)}/cancel", {}, "", printer=_SilentPrinter()
+            )
+        except (Failure, Orchestr8Error):  # a release that is cancelled, or has just failed, also ends with an error
+            if name in unfinished():
+                raise
+    return bool(names)
