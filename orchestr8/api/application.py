@@ -14,6 +14,7 @@ from orchestr8.api.operation import GROUP, convert_or_default
 KIND, PLURAL = "Application", "applications"
 API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
 DEFINITION = f"{PLURAL}.{GROUP}"
+FINALIZER = f"{GROUP}/delete-objects"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
 
 

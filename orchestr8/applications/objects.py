@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.application import ApplicationSource
+from orchestr8.api.application import ApplicationSource, CronJobSpec, WorkerSpec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -36,7 +36,7 @@ DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
 HOSTS_MAX = 50
 STARTUP_SECONDS = 600
-_UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
+UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
 
 class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
@@ -61,6 +61,20 @@ class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     repository: str = ""
     dockerfile: str = ""
     source: ApplicationSource | None = None
+
+
+class SpecEdit(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The changes of an edited Application for which `deploy` has no option. ``cleared`` names emptied fields."""
+
+    keeps_image: bool = False
+    cleared: tuple[str, ...] = ()
+    removed_env: tuple[str, ...] = ()
+    removed_secrets: tuple[str, ...] = ()
+    volumes: tuple[ApplicationVolume, ...] = ()
+    unmounted: tuple[str, ...] = ()
+    workers: tuple[WorkerSpec, ...] = ()
+    cron_jobs: tuple[CronJobSpec, ...] = ()
+    removed_objects: tuple[tuple[str, str], ...] = ()
 
 
 class DeployOptions(
@@ -104,6 +118,7 @@ class DeployOptions(
     architecture: str = ""  # of an image that runs on only one
     origin: ApplicationOrigin | None = None
     is_name_implied: bool = False  # the name is that of a directory or image, which other applications may share
+    edit: SpecEdit | None = None
 
 
 def application_objects(app: DeployOptions) -> list[Document]:
@@ -300,7 +315,7 @@ def _deployment(app: DeployOptions) -> Document:
         pod["volumes"] = [{"name": volume_name(app.volume), "persistentVolumeClaim": claim}]
     spec = {
         **({} if app.replicas is None else {"replicas": app.replicas}),
-        **({"minReadySeconds": _UNPROBED_SECONDS} if app.port is None else {}),
+        **({"minReadySeconds": UNPROBED_SECONDS} if app.port is None else {}),
         "selector": {"matchLabels": _labels(app)},
         "strategy": strategy,
         "template": {"metadata": metadata, "spec": pod},

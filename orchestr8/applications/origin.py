@@ -85,10 +85,10 @@ def dockerfile_name(path: str | None) -> str:
 
 def _differs(new: ApplicationOrigin, old: ApplicationOrigin, *, has_other_host: bool) -> bool:
     """One repository may hold several applications, but an application may also rename its Dockerfile."""
-    return not _is_same_place(new, old) or (has_other_host and new.dockerfile != old.dockerfile)
+    return not is_same_place(new, old) or (has_other_host and new.dockerfile != old.dockerfile)
 
 
-def _is_same_place(new: ApplicationOrigin, old: ApplicationOrigin) -> bool:
+def is_same_place(new: ApplicationOrigin, old: ApplicationOrigin) -> bool:
     if new.repository and old.repository:  # a CI runner checks out every repository in the same directory
         return new.repository in (old.repository, old.directory) or old.repository == new.directory
     return bool({new.directory, new.repository} & {old.directory, old.repository} - {""})

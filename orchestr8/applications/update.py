@@ -41,6 +41,7 @@ __all__ = [
     "desired_objects",
     "main_container",
     "object_names",
+    "with_volume",
     "writable_volumes",
 ]
 
@@ -83,6 +84,15 @@ def desired_objects(
         hosts = [app.host]
     _apply_facts(app, desired, deployment, hosts, facts)
     return objects
+
+
+def with_volume(volume: ApplicationVolume, claim: Document | None, deployment: Document) -> list[Document]:
+    """Return the claim of a named volume, and the planned Deployment with that volume. Raises Conflict."""
+    meta = deployment["metadata"]
+    app = DeployOptions(name=meta["name"], namespace=meta["namespace"], image=main_container(deployment)["image"])
+    app = replace(app, volume=_volume_to_write(app, volume, deployment))
+    pairs = zip(application_objects(app), (claim, deployment), strict=True)
+    return [_updated(app, new, live, HostChange()) for new, live in pairs]
 
 
 def change_warnings(app: DeployOptions, deployment: Document) -> list[str]:

@@ -52,6 +52,10 @@ def remembered_env_files(deployment: Document | None) -> tuple[str, ...]:
     return _env_files(deployment).paths
 
 
+def env_files_annotation(paths: tuple[str, ...]) -> dict[str, str]:
+    return {ENV_FILES: msgspec.json.encode(_EnvFiles(paths)).decode()} if paths else {}
+
+
 def keep_env_files(restored: Document, before: Document) -> None:
     """Keep the paths across a rollback. The digest stays that of the restored values, which are not an edit."""
     record = _EnvFiles(remembered_env_files(before), _env_files(restored).digest)

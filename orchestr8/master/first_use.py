@@ -75,6 +75,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
     ),
     ("Application.ops.orchestr8.io",): (
         "compose.membership",
+        "master.applications.edits",
         "master.applications.reconcile",
     ),
     ("Operation.ops.orchestr8.io",): (
@@ -111,6 +112,7 @@ ON_DEMAND = (
     "manifests.yaml_values",
     "master.access.oidc.login_client",
     "master.apiserver.admission.application_rollbacks",
+    "master.apiserver.admission.applications",
     "master.apiserver.formats.protobuf",
     "master.apiserver.formats.protobuf_encoding",
     "master.apiserver.oidc_client",

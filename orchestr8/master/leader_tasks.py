@@ -8,6 +8,7 @@ from typing import Any
 
 import trio
 
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.operation import STORED_KIND
 from orchestr8.config import MasterSettings
 from orchestr8.error_boundary import run_with_restarts
@@ -18,6 +19,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.applications.controller import APPLICATION_CONTROLLER
+from orchestr8.master.applications.edits import application_jobs
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.clones.jobs import CLONE_JOBS
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
@@ -47,6 +49,7 @@ JOB_SOURCES = (
     *CLONE_JOBS,
     IMAGE_JOBS,
     MAINTENANCE_JOBS,
+    JobSource("the edit of an application", application_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
     JobSource("the check of a site that is down", outage_jobs, subjects=(STORED_KIND,)),
 )
 

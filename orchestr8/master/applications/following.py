@@ -113,6 +113,8 @@ def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: Foll
     """Keep omitted settings. Another repository gets none of them, because they include credentials."""
     if request.location.url != earlier.location.url:
         return request
+    if request.release.application.edit:  # an Application has every setting, except arguments from the command line
+        return replace(request, build=with_earlier_values(request.build, earlier.build))
     has_failed = any(
         each.phase == FAILED and each.generation >= followed.options_generation for each in followed.releases
     )

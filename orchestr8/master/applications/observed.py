@@ -111,7 +111,7 @@ class ObservedApplication(ApplicationMembers):
             urls=tuple(dict.fromkeys(self._urls())),
             health=health,
             message=message,
-            version=status.version if self.unfinished or not self.workloads else self._version(),
+            version=status.version if (self.unfinished and status.version) or not self.workloads else self._version(),
             last_backup=self._last_backup(),
             workloads=tuple(map(_title, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),

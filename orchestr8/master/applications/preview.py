@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.applications.planners.base import PlanInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request
 from orchestr8.master.applications.site import ReleaseSites, enable_ingress
 from orchestr8.master.applications.validation import check_release
@@ -52,6 +53,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     request = authorized_request(call, request, namespace)
     check_request(request)
     await deps.store.read_barrier()
+    request = completed_request(deps.store.view(), request)
     # The release will wait for a running operation, which must not fail its preview.
     identity = replace(call.identity, extra={**call.identity.extra, ACTING_OPERATION: ("preview",)})
     api = RequesterApi(deps, identity, namespace)

@@ -63,7 +63,9 @@ def reconciled(app: Application, seen: ObservedApplication) -> Application:
     if status.held_for in (HELD_FOR_RELEASE, objects):
         return app.with_status(status)
     if seen.branch and (seen.awaits_commit or not seen.workloads):
-        live = with_options(replace(live, replicas=app.spec.replicas), seen.branch.release)
+        live = with_options(live, seen.branch.release)
+        if not seen.workloads:  # the commit may be a project, whose variables can end up in Secrets
+            live = replace(live, env=app.spec.env)
     elif seen.unfinished and app.obj.metadata.uid:
         return app.with_status(status)
     return app.with_status(replace(status, held_for="")).with_observed_spec(synchronized(app.spec, live))

@@ -36,7 +36,7 @@ from orchestr8.master.applications.preparation import prepare_release
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
-from orchestr8.master.applications.undo import describe_lost_options
+from orchestr8.master.applications.undo import describe_kept_options
 from orchestr8.master.applications.waiting import TemplateReplaced, WorkloadWaiter, describe_rollout
 from orchestr8.master.applications.writing import PlanWriter, remove_objects
 from orchestr8.master.ingress.outages import end_outage
@@ -243,7 +243,8 @@ class _Release:
     async def _clean_up(self) -> None:
         """Remove what only the previous version needed, so that no later release goes back to Docker's images."""
         session, state = self._session, self._state
-        await remove_objects(session, state.project.leftovers if state.project else ())
+        plan = state.project or (await self._plan() if session.request.application.edit else ReleasePlan())
+        await remove_objects(session, plan.leftovers)
         if state.outdated_imports:
             target = session.target("ConfigMap", imports_name(session.name))
             await session.client.request("PATCH", target, {"data": dict.fromkeys(state.outdated_imports)}, MERGE_PATCH)
@@ -283,6 +284,6 @@ async def perform_release(run: OperationRun) -> None:
         except Orchestr8Error as error:
             if not is_transient(error):
                 await warn_about_unapplied_values(session)
-                session.warn(*filter(None, [describe_lost_options(session)]))
+                session.warn(*filter(None, [describe_kept_options(session)]))
             raise
     await _Release(session, state, sites).perform()

@@ -12,6 +12,7 @@ from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.objects import object_name
+from orchestr8.errors import BadRequest
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -116,6 +117,8 @@ def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> R
     name = object_name(request.project.name) if request.project and request.project.name else request.application.name
     if not call.may(Attributes("update", "apps", "deployments", namespace=namespace, name=name)):
         call.require(Attributes("create", "apps", "deployments", namespace=namespace))
+    if request.application.edit is not None:
+        raise BadRequest("application.edit: edit the Application instead")
     return msgspec.structs.replace(
         request, application=msgspec.structs.replace(request.application, name=name, namespace=namespace)
     )

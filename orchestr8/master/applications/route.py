@@ -9,6 +9,9 @@ The operation needs no further permission here, because each of its requests is 
 
 from __future__ import annotations
 
+from functools import partial
+
+import trio
 from msgspec.structs import replace
 
 from orchestr8 import __version__
@@ -22,11 +25,13 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.applications.recording import check_settled, completed_request, is_unsettled, record_step
 from orchestr8.master.applications.requester import authorized_request
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.operations.concealment import conceal, wait_for_key
 from orchestr8.master.operations.route import operation_spec, start_operation
 
+_EDIT_SECONDS = 5.0
 _WITHOUT_RELEASES = ("0.1.",)  # the versions whose leader ignores the operation
 _WITHOUT_PLANS = ("0.1.", "0.2.0")  # the versions whose leader knows only the fields of a single container
 
@@ -47,12 +52,14 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         return json_response(await follow_branch(deps, call.identity, following))
     request = await _checked(deps, call, call.request.json(ReleaseRequest))
     view = deps.store.view()
+    check_request(request := completed_request(view, request))
     for build in request.pending_builds:
         check_may_build(call.identity, view, namespace)
         if build.params.secrets:
             raise BadRequest("build secrets are never stored: build the image first, and release its name")
     parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
-    return start_operation(deps, call, namespace, operation_spec(RELEASE, release_target(request), parameters))
+    spec = operation_spec(RELEASE, release_target(request), parameters)
+    return start_operation(deps, call, namespace, spec, record=partial(record_step, request, deps.names.uid()))
 
 
 async def _checked(
@@ -65,6 +72,11 @@ async def _checked(
         await _check_leader(deps, _WITHOUT_PLANS)
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
+    app = request.application
+    with trio.move_on_after(_EDIT_SECONDS):
+        while is_unsettled(deps.store.view(), app.namespace, app.name):  # noqa: ASYNC110 - usually for a moment
+            await trio.sleep(0.1)
+    check_settled(deps.store.view(), app.namespace, app.name)
     return request
 
 

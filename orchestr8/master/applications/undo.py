@@ -7,7 +7,7 @@ because undoing a migration discards writes.
 from __future__ import annotations
 
 from orchestr8.api.network.ingress import Ingress
-from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.followers import FOLLOWER_KINDS
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import PlannedWorkload, Removal, object_key
 from orchestr8.applications.update import CLAIM
@@ -22,6 +22,7 @@ from orchestr8.master.applications.undo_objects import restore_object
 from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.applications.writing import remove_objects
 from orchestr8.master.operations.requested import OperationRun, is_transient
+from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.status.operation_checks import describe_outages
 from orchestr8.master.storage.rollback import notes
 from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_claims
@@ -56,7 +57,7 @@ async def undo_release(run: OperationRun) -> str:
         workload = _point_workload(state).replace("deployment/", "deploy/")
         command = f"orchestr8 rollout history {workload} -n {session.namespace}"
         data += f". For the restore point from before it: {command}"
-    return ". ".join(filter(None, (outcome, data, describe_lost_options(session), outages)))
+    return ". ".join(filter(None, (outcome, data, describe_kept_options(session), outages)))
 
 
 def _point_workload(state: ReleaseState) -> str:
@@ -82,16 +83,13 @@ async def _repair_command(session: ReleaseSession, state: ReleaseState) -> str:
     return f"orchestr8 rollback {name} -n {session.namespace} {point}  # discards the writes since the release began"
 
 
-def describe_lost_options(session: ReleaseSession) -> str:
-    """Return a sentence if a failed first release has left no Deployment, which is what remembers the options."""
-    if session.checkout is not None or not session.request.is_for_container:  # a source keeps them for the next commit
+def describe_kept_options(session: ReleaseSession) -> str:
+    """Return a sentence if a first release has failed without a workload. One of its options may be the cause."""
+    view, namespace, name = session.view, session.namespace, session.name
+    app = find_application(view, namespace, name)
+    if app is None or not app.status.kept_options or ApplicationMembers(view, namespace, name).workloads:
         return ""
-    app = session.request.application
-    variables = app.env or app.env_file or app.env_secrets or app.secret_env
-    has_options = variables or app.host or app.port or app.volume or app.health_path or session.request.release_command
-    if not has_options or session.view.get(Deployment, session.namespace, session.name) is not None:
-        return ""
-    return f"Deployment {session.name} was not created and none of its options were kept, so repeat them all next time"
+    return f"The next deploy keeps these options. To discard them: orchestr8 delete app {name} -n {namespace}"
 
 
 async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
@@ -151,7 +149,9 @@ async def _wait_for_previous(session: ReleaseSession, state: ReleaseState, *, is
 
 async def _remove_new_objects(session: ReleaseSession, state: ReleaseState) -> None:
     """A removed Job runs again with the next release, as a release command does."""
-    planned = set(map(object_key, state.project.objects)) if state.project else ()
+    planned = set(map(object_key, state.project.objects)) if state.project else set()
+    if session.request.application.edit:
+        planned |= {key for key in state.created if key[0] in FOLLOWER_KINDS and not state.project}
     earlier = {each["metadata"]["uid"] for each in state.previous}
     found = [await session.find(*key) for key in state.created if key in planned and key[0] != CLAIM]
     await remove_objects(

@@ -44,6 +44,8 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
         planned = state.project.workload((kind, name)).objects[-1]["spec"]["replicas"]
         is_scaled = current is not None and current["spec"]["replicas"] in (0, planned)
     has_set_replicas = is_scaled and (is_applied or name == state.main)
+    if edit := session.request.application.edit:
+        has_set_replicas |= any(each.name == name for each in edit.workers)
     if state.project and kind in WORKLOAD_KINDS and (current is None or "deletionTimestamp" in current["metadata"]):
         await remove_objects(session, [Removal.of(previous)])
         await _create_again(session, previous)

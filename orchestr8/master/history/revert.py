@@ -13,12 +13,14 @@ from itertools import product
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import AWAITS_RESTORE, PersistentVolume
+from orchestr8.compose.membership import application_of
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
@@ -165,6 +167,12 @@ async def plan_revert(
     earlier: Document = msgspec.json.decode(json)
     stored = view.stored(*key)
     _check_possible(key, earlier, view)
+    if (key.kind, entry.reason) == (APPLICATION_KIND, DELETED):
+        # The objects have the user's edits, and need no release. The leader adopts them again.
+        await _add_contents(plan, revisions, view, reader, pause)
+        plan.steps.sort(key=lambda step: export.apply_order(step.wanted))
+        if plan.steps:
+            return plan
     if stored is None:
         _add_creation(plan, entry, names, earlier, view, reader)
     else:
@@ -191,11 +199,13 @@ async def plan_revert(
 async def add_sources(
     plan: RevertPlan, revisions: Ledger, view: View, reader: Reader, user: Reverter, pause: Pause
 ) -> None:
-    """Add the git sources of a deleted namespace. They come last, because a sync would create empty claims."""
-    parent, namespace = plan.entry, plan.entry.key.name
-    if (parent.key.kind, parent.reason) != ("Namespace", DELETED):
+    """Add the git sources of a deleted namespace or application last, because a sync would create empty claims."""
+    parent, namespace = plan.entry, plan.entry.key.namespace or plan.entry.key.name
+    is_application = parent.key.kind == APPLICATION_KIND and all(each.key != parent.key for each in plan.steps)
+    if parent.reason != DELETED or not (is_application or parent.key.kind == "Namespace"):
         return
-    uid, found = msgspec.json.decode(parent.before)["metadata"].get("uid", ""), {}
+    owner = view.stored("Namespace", "", parent.key.namespace)
+    uid, found = msgspec.json.decode(owner.json if owner else parent.before)["metadata"].get("uid", ""), {}
     for entry in revisions.between(parent.revision, MAX_REVISION):
         await pause(0)
         if entry.reason == DELETED and sources.is_record(entry.key) and (source := deleted_source(entry, uid)):
@@ -203,6 +213,7 @@ async def add_sources(
     # A source holds its application's variables. The time of the namespace's deletion marks them as the earlier one's.
     contents = (msgspec.structs.replace(parent, key=Key(kind, namespace, "")) for kind in ("ConfigMap", "Secret"))
     missing = [each for each in found.values() if each.namespace == namespace and sources.read(view, each.key) is None]
+    missing = [each for each in missing if not is_application or (each.application and each.name == parent.key.name)]
     if missing and not all(map(reader.sees, contents)):
         plan.notes.append(f"Skipped ({len(missing)}): git sources, which need permission to read Secrets.")
         return
@@ -230,7 +241,7 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
 
 
 async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reader, pause: Pause) -> None:
-    """Add steps that re-create everything that was deleted with a namespace or CRD and is still missing."""
+    """Add steps that re-create everything that was deleted with the plan's object and is still missing."""
     parent, hidden, finished, unserved = plan.entry, 0, 0, 0
     defined = names_of_definition(codec.decode(_DEFINITION, parent.before)) if parent.key.kind == _DEFINITION else None
     for entry in await _deleted_with(parent, defined, revisions, pause):
@@ -268,15 +279,27 @@ async def _deleted_with(
     parent: HistoryEntry, defined: KindNames | None, revisions: Ledger, pause: Pause
 ) -> list[HistoryEntry]:
     """Return the deletions of the parent's contents, up to the point where the parent was re-created."""
-    deletions = []
+    deletions: list[HistoryEntry] = []
     for entry in revisions.between(parent.revision, MAX_REVISION):
         if entry.key == parent.key and entry.reason == CREATED:
             break
         is_inside = entry.key.kind == defined.stored if defined else entry.key.namespace == parent.key.name
+        if parent.key.kind == APPLICATION_KIND:
+            is_inside = _was_member(entry, parent) and all(each.key != entry.key for each in deletions)
         if is_inside and entry.reason == DELETED:
             deletions.append(entry)
         await pause(0)
     return deletions
+
+
+def _was_member(entry: HistoryEntry, application: HistoryEntry) -> bool:
+    """Return whether the entry is a deletion that the leader has made as the application's deleter."""
+    if (entry.reason, entry.key.namespace, entry.author) != (DELETED, application.key.namespace, application.author):
+        return False
+    labels = msgspec.json.decode(entry.before)["metadata"].get("labels", {})
+    workloads = msgspec.json.decode(application.before).get("status", {}).get("workloads", ())
+    is_member = application_of(labels) == application.key.name
+    return entry.key.kind != _CLAIM and (is_member or f"{entry.key.kind.lower()}/{entry.key.name}" in workloads)
 
 
 def _add_creation(

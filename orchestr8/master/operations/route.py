@@ -55,7 +55,8 @@ from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import is_generated_for
 
 _LINE_SECONDS, _START_SECONDS, _STALL_SECONDS = 1.0, 20.0, 4 * HEARTBEAT_SECONDS
-_TARGET_CHARS = 40
+_TARGET_CHARS, _AUTHOR_CHARS = 40, 256
+_Record = Callable[[Operation, View], TransactionStep | None]
 
 
 def operation_spec(type_: str, target: str, parameters: msgspec.Struct | None = None) -> OperationSpec:
@@ -72,11 +73,12 @@ def start_operation(
     is_same: Callable[[OperationSpec], bool] | None = None,
     is_outdated_once_begun: bool = False,
     then: Callable[[Any], StreamResponse] | None = None,
+    record: _Record | None = None,
 ) -> AnyResponse:
     """Create an operation for an authorized caller, unless the same one is unfinished, and follow it.
 
     ``check`` can reject a new operation before anything is stored. ``then`` receives the result of a successful
-    operation, and returns the rest of the response.
+    operation, and returns the rest of the response. ``record`` returns a step to store with the new operation.
     """
 
     async def start() -> tuple[Operation, bool]:
@@ -86,7 +88,7 @@ def start_operation(
             if not is_outdated and (is_same(each.spec) if is_same is not None else each.spec == spec):
                 return each, False
         check()
-        return await _create(deps, call.identity, namespace, spec), True
+        return await _create(deps, call.identity, namespace, spec, record), True
 
     return call.stream(StreamResponse(partial(_respond, deps, start, then=then)), None)
 
@@ -124,10 +126,13 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     return call.stream(StreamResponse(partial(_respond, deps, prepare)), needed)
 
 
-async def _create(deps: FeatureDeps, identity: Identity, namespace: str, spec: OperationSpec) -> Operation:
+async def _create(
+    deps: FeatureDeps, identity: Identity, namespace: str, spec: OperationSpec, record: _Record | None
+) -> Operation:
     operation = new_operation(deps, deps.store.view(), identity, namespace, spec)
     step = TransactionStep((unchanged(operation.obj),), (put(operation.obj),))
-    await deps.store.propose(transaction(deps.names.uid(), [step]))
+    others = [partial(record, operation)] if record else []
+    await propose_steps(deps, lambda _: step, *others, author=identity.user[:_AUTHOR_CHARS] if record else "")
     return operation
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, suppress
 
+from msgspec.structs import replace
+
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiStore, FeatureDeps, WatchStream
 from orchestr8.master.state.batches import TransactionStep, transaction
@@ -42,12 +44,12 @@ class FencedStore:
         return self._store.watch(since_revision, topic)
 
 
-async def propose_steps(deps: FeatureDeps, *steps: Callable[[View], TransactionStep | None]) -> None:
+async def propose_steps(deps: FeatureDeps, *steps: Callable[[View], TransactionStep | None], author: str = "") -> None:
     """Propose the steps in one transaction, recomputing them after each conflict. Raises Conflict if all tries fail."""
     attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
     while decided := [each for step in steps if (each := step(deps.store.view())) is not None]:
         with attempts:
-            await deps.store.propose(transaction(deps.names.uid(), decided))
+            await deps.store.propose(replace(transaction(deps.names.uid(), decided), author=author))
             return
 
 

@@ -4,12 +4,22 @@ from __future__ import annotations
 
 import json
 
+import pytest
 import trio
 
+from orchestr8.api.application import API_VERSION, DEFINITION, STORED_KIND
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.objects import DeployOptions, application_objects
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.apiserver.admission import builtin
+from orchestr8.master.sources.record import all_sources
 from orchestr8.master.state.application_members import find_application
+from tests.simulation.combinations.owner import Owner
+from tests.simulation.combinations.programs import DATABASE, RELEASE_COMMAND
+from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.shop import deploy, running_commands, served
 
 
 def shop(cluster, namespace="default"):
@@ -52,3 +62,173 @@ async def test_objects_are_adopted_and_the_spec_follows_them(tmp_path, autojump_
         assert (app.spec.source.compose.project, app.status.workloads) == ("shop", ("deployment/web",))
         await cluster.run(f"compose -p shop -f {tmp_path}/compose.yaml down")
         await cluster.wait_for("the project is gone", lambda: not shop(cluster, "shop"))
+
+
+def manifest(image, **spec):
+    spec = {"source": {"image": image}, **spec}
+    return {"apiVersion": API_VERSION, "kind": "Application", "metadata": {"name": "shop"}, "spec": spec}
+
+
+def patch(**spec):
+    return f"patch app shop --type merge -p '{json.dumps({'spec': spec})}'"
+
+
+async def released(cluster, phase="Succeeded"):
+    await trio.sleep(1)
+    await cluster.wait_for(
+        "the release has ended", lambda: not shop(cluster).has_new_spec and shop(cluster).status.health != "Releasing"
+    )
+    release = shop(cluster).status.current_release
+    assert release.phase == phase, release.message
+    return release
+
+
+def names(cluster, kind):
+    return [each.name for each in cluster.view.stored_list(kind, "default")]
+
+
+async def test_deploy_keeps_the_options_of_a_failed_first_release_but_not_of_an_update(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        (env_file := tmp_path / ".env").write_text("TOKEN=hidden\n")
+        command = "--release-command 'echo $MODE $TOKEN; exit 1'"
+        await cluster.fail(deploy(cluster, "v1", f"-e MODE=red --env-file {env_file} {command}"))
+        app = await settled(cluster, "Down")
+        assert app.spec.env["MODE"] == "red" and "hidden" not in json.dumps(app.obj.content)
+        assert "| red hidden" in await cluster.fail(deploy(cluster, "v1"))
+        assert "| red hidden" in (await cluster.attempt(deploy(cluster, "v2", command.replace("1", "0")))).output
+        good = await settled(cluster)
+
+        await cluster.fail(deploy(cluster, "v3", f"-e MODE=bad {command}"))
+        failed = await released(cluster, "Failed")
+        assert shop(cluster).spec == good.spec and len(operations_in(cluster.view)) == 4
+        await cluster.run("delete operations --all")
+        await trio.sleep(1)
+        status = shop(cluster).status
+        assert (status.current_release, status.last_good_release) == (failed, good.status.current_release)
+        assert (status.health, status.version, status.kept_options) == ("Healthy", "shop:v2", "")
+
+
+async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autojump_clock):
+    def container():
+        return cluster.view.get(Deployment, "default", "shop").spec.template.spec.containers[0]
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run("create secret generic keys --from-literal K=v")
+        first = manifest(
+            cluster.push("registry.test/shop:v1"),
+            env={"A": "1", "B": "$(A)"},
+            envFrom=["keys"],
+            replicas=1,
+            volumes=[{"path": "/media", "name": "media"}, {"path": "/data"}],
+            workers=[{"name": "queue"}, {"name": "mail"}],
+            cronJobs=[{"name": "report", "schedule": "@yearly"}],
+            releaseCommand="echo ran >> /data/log",
+        )
+        await cluster.apply(first)
+        assert (await released(cluster)).generation == 1 and served(cluster) == ["v1"]
+        await cluster.apply(first)
+        app = await settled(cluster)
+        assert (app.obj.spec, app.generation, len(operations_in(cluster.view))) == (first["spec"], 1, 1)
+        assert names(cluster, "Deployment") == ["mail", "queue", "shop"] and len(container().volume_mounts) == 2
+
+        await cluster.run("set resources deploy/shop --limits memory=77Mi")
+        edit = {"volumes": [{"path": "/data"}], "workers": [{"name": "mail", "replicas": 2}], "cronJobs": None}
+        await cluster.run(patch(env={"B": None}, envFrom=None, releaseCommand=None, **edit))
+        await released(cluster)
+        assert ([each.name for each in container().env], container().env_from) == (["A"], ())
+        assert [each.name for each in container().volume_mounts] == ["data"] and len(cluster.pods("mail")) == 2
+        assert (names(cluster, "Deployment"), names(cluster, "CronJob")) == (["mail", "shop"], [])
+        good = shop(cluster)
+        assert good.generation == 2
+
+        crashing = cluster.push("registry.test/shop:v2", "exit 1")
+        await cluster.run(patch(source={"image": crashing}, workers=None))
+        await released(cluster, "Failed")
+        assert (served(cluster), shop(cluster).spec.source.image, len(cluster.pods("mail"))) == (["v1"], crashing, 2)
+        await cluster.run("revert app/shop --yes")
+        await cluster.wait_for("the spec is back", lambda: shop(cluster).spec == good.spec)
+
+        output = (await cluster.attempt("delete app shop")).output
+        assert "claim shop-data is kept" in output and "claim shop-media is kept" in output
+        await trio.sleep(10)
+        assert (shop(cluster), names(cluster, "Deployment")) == (None, [])
+        await cluster.run("revert app/shop --yes")
+        assert (await settled(cluster)).spec.workers == good.spec.workers and len(operations_in(cluster.view)) == 3
+        assert container().resources.limits["memory"] == "77Mi" and cluster.storage.read("shop-data") == ["ran"]
+
+
+async def test_the_leader_acts_only_with_the_permissions_of_a_known_writer(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1"))
+        await cluster.run(f"create role apps --verb get,patch,delete --resource {DEFINITION}")
+        await cluster.run("create role deploy --verb get,update --resource deployments")
+        await cluster.run("create rolebinding apps --role apps --user ann")
+        for line in (patch(replicas=2), "delete app shop"):
+            result = await cluster.attempt(f"{line} --as ann")
+            assert result.exit_code and '"deployments"' in result.output
+        await cluster.run("create rolebinding deploy --role deploy --user ann")
+        await cluster.run("create rolebinding view --clusterrole view --user ann")
+        await cluster.run(f"{patch(cronJobs=[{'name': 'job', 'schedule': '@daily'}])} --as ann")
+        assert '"ann" cannot create resource "cronjobs"' in (await released(cluster, "Failed")).message
+
+        with pytest.MonkeyPatch.context() as earlier_master:
+            earlier_master.setattr(builtin, "admit_application", lambda request, obj: obj)
+            await cluster.run(patch(replicas=3))
+        assert "earlier release" in (await released(cluster, "Failed")).message
+        assert (shop(cluster).spec.replicas, served(cluster), names(cluster, "CronJob")) == (None, ["v1"], [])
+
+
+@pytest.mark.slow
+async def test_an_edit_and_a_deletion_survive_their_leader(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run(f"wait crd/{DEFINITION} --for create")
+        await cluster.run(f"wait crd/{DEFINITION} --for condition=Established")
+        async with cluster.killing_leader_at(1):
+            await cluster.apply(manifest(cluster.push("registry.test/shop:v1"), workers=[{"name": "mail"}]))
+            await settled(cluster)
+        assert len(operations_in(cluster.view)) == 1
+        await cluster.run(patch(releaseCommand="sleep 200"))
+        await cluster.wait_for("the command runs", lambda: running_commands(cluster))
+        async with cluster.killing_leader_at(1):
+            await cluster.run("delete app shop --wait=false")
+            await cluster.wait_for("nothing is left", lambda: not (shop(cluster) or cluster.pods()))
+        assert sorted(each.status.phase for each in operations_in(cluster.view)) == ["Cancelled", "Succeeded"]
+        assert cluster.kills == 2
+
+
+@pytest.mark.slow
+async def test_a_branch_with_host_names_and_a_database(tmp_path, autojump_clock):
+    def prepare(cluster, monkeypatch):
+        owners.append(Owner(cluster, Scenario(1, 1, ()), tmp_path, monkeypatch))
+
+    def hosts():
+        return [rule.host for each in cluster.view.list(Ingress) for rule in each.spec.rules]
+
+    owners = []
+    async with simulated_cluster(tmp_path, masters=1, prepare=prepare) as cluster:
+        images = owners[0].images
+        await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
+        source = {"git": {"url": images.commit(images.new_version("shop"))}}
+        spec = {"hosts": ["a.test", "b.test"], "redirects": ["c.test"], "databases": {"DATABASE_URL": DATABASE}}
+        await cluster.apply(manifest("", source=source, releaseCommand=RELEASE_COMMAND, **spec))
+        assert (await released(cluster)).generation == 1 and hosts() == ["a.test", "b.test", "c.test"]
+        assert (await settled(cluster)).generation == 1 and names(cluster, STORED_KIND) == ["shop"]
+
+        result = await cluster.attempt(patch(hosts=["d.test", "c.test"], redirects=["b.test"]))
+        assert "a.test will no longer be served" in result.output and (await released(cluster)).generation == 2
+        app = await settled(cluster)
+        assert (app.generation, app.status.urls) == (2, ("https://d.test", "https://c.test"))
+
+        output = (await cluster.attempt("delete app shop")).output
+        assert f"database {DATABASE} is kept" in output and "d.test is no longer served" in output
+        await trio.sleep(10)
+        assert (hosts(), all_sources(cluster.view), names(cluster, "Deployment")) == ([], (), [DATABASE])
+        assert not any("tls" in each for each in names(cluster, "Secret"))
+        await cluster.run("revert app/shop --yes")
+        assert (await settled(cluster)).spec == app.spec
+
+        await cluster.run("source remove shop")
+        await cluster.wait_for("the source is an upload", lambda: shop(cluster).spec.source.upload)
+        await cluster.run(patch(hosts=None, redirects=None))
+        await released(cluster)
+        assert hosts() == [] and (await settled(cluster)).status.version == app.status.version

@@ -18,6 +18,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api import application
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.apply.status_updates import with_metadata_of_status_update
 from orchestr8.api.cluster.node import Node, default_node
@@ -41,6 +42,7 @@ from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import BadRequest, Cause, Forbidden
 from orchestr8.master.apiserver.admission.application_rollbacks import with_deploy_options
+from orchestr8.master.apiserver.admission.applications import admit_application
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_requester
 from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
@@ -135,6 +137,8 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     warnings = (*distinct.warnings, *tolerated, *check(request))
     await check_no_escalation(request)
     obj = with_operation_requester(request)
+    if target.kind.name == application.STORED_KIND:
+        obj = admit_application(request, obj)
     if isinstance(obj, Service):
         obj = service_addresses.allocate(obj, view, context.current_ranges(view))
     return Admitted(obj, warnings)
@@ -186,6 +190,8 @@ async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, c
         new = service_addresses.allocate(new, view, context.current_ranges(view))
     if old.metadata.generation is not None and _generation_content(target, new) != _generation_content(target, old):
         new = with_metadata(new, generation=old.metadata.generation + 1)
+    if target.kind.name == application.STORED_KIND:
+        new = admit_application(request, new)
     return Admitted(new, warnings)
 
 

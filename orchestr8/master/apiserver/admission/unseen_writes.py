@@ -49,6 +49,9 @@ _UNSEEN_WRITES = {
         "UPDATE,DELETE clusterrolebindings.rbac.authorization.k8s.io",
         "UPDATE,DELETE rolebindings.rbac.authorization.k8s.io",
     ),
+    "the Applications that the cluster derives from workloads and releases": (
+        "CREATE,UPDATE,DELETE applications.ops.orchestr8.io",
+    ),
     "Operations and the installation of their definition and roles": (
         "CREATE,UPDATE,DELETE operations.ops.orchestr8.io",
         "CREATE,UPDATE customresourcedefinitions.apiextensions.k8s.io",

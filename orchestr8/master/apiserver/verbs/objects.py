@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8.api import application
 from orchestr8.api import patch as patches
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import ClusterSettings
@@ -29,6 +30,7 @@ from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission import cluster_settings, managed_fields
+from orchestr8.master.apiserver.admission.applications import admit_deletion
 from orchestr8.master.apiserver.admission.chain import AdmissionChain
 from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.apiserver.admission.hooks.dispatch import AdmissionHooks
@@ -254,7 +256,10 @@ class ObjectHandler:
             effective = (
                 change(options, propagation_policy="Orphan") if deletion.orphans_by_default(old, options) else options
             )
-            outcome = deletion.delete(prepare(old), effective, chain.context.now)
+            final = prepare(old)
+            if target.kind.name == application.STORED_KIND and deletion.propagation(options) != "Orphan":
+                final = admit_deletion(final, view, chain.context)
+            outcome = deletion.delete(final, effective, chain.context.now)
             if not isinstance(outcome, MarkedForDeletion) and isinstance(old, ClusterSettings):
                 replaced.append(old)
                 return cluster_settings.reset_settings(old, view, chain.context)

@@ -21,4 +21,6 @@ def ingress_of(request: ReleaseRequest) -> str:
     """Return the name of the Ingress that the release manages, or ""."""
     if request.project is not None and request.up is None:
         return ingress_name(request.project.name)
-    return request.application.name if request.is_for_container else ""
+    app = request.application
+    is_removed = app.edit is not None and ("Ingress", app.name) in app.edit.removed_objects
+    return app.name if request.is_for_container and not is_removed else ""

@@ -351,12 +351,14 @@ async def test_worker_has_left_the_newer_image_when_the_restored_data_is_unlocke
     assert "shop:2" not in world.images
 
 
-async def test_failed_first_release_says_that_its_options_are_lost(world, autojump_clock):
-    lost = "none of its options were kept"
-    assert lost in printed(await world.release("shop:1", envSecrets=["missing"]), WARNING)[-1]
-    assert lost in (await migrated(world, "shop:1", "Failed"))[-1]["error"]["message"]
-    message = (await world.release("shop:bad"))[-1]["error"]["message"]
-    assert lost not in message and "none is running yet" in message
+async def test_failed_first_release_says_that_its_options_are_kept(world, autojump_clock):
+    kept = "The next deploy keeps these options"
+    assert kept in printed(await world.release("shop:1", envSecrets=["keys"]), WARNING)[-1]
+    assert "secret keys" in (await world.release("shop:1"))[-1]["error"]["message"]
+    await world.api.create("/api/v1/namespaces/default/secrets", {"metadata": {"name": "keys"}})
+    assert kept in (await migrated(world, "shop:1", "Failed"))[-1]["error"]["message"]
+    message = (await world.release("shop:bad", command=""))[-1]["error"]["message"]
+    assert kept not in message and "none is running yet" in message
 
 
 async def test_timeout_shows_the_result_of_a_startup_probe(world, autojump_clock):

@@ -258,7 +258,11 @@ async def test_rule_for_writes_that_are_not_shown_gets_a_warning(api: Api, match
 def test_resources_of_unseen_writes_exist() -> None:
     paths = {request.split()[1] for requests in unseen_writes._UNSEEN_WRITES.values() for request in requests}
     built_in = {f"{kind.plural}.{kind.group}".rstrip(".") for kind in kinds.SERVED}
-    custom = {"operations.ops.orchestr8.io", "volumesnapshotcontents.snapshot.storage.k8s.io"}
+    custom = {
+        "applications.ops.orchestr8.io",
+        "operations.ops.orchestr8.io",
+        "volumesnapshotcontents.snapshot.storage.k8s.io",
+    }
     assert {path.partition("/")[0] for path in paths} - built_in == custom
 
 

@@ -1,0 +1,77 @@
+"""Apply the parts of an Application's edit for which `deploy` has no option. Pure."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+
+from orchestr8.api.application import CronJobSpec, WorkerSpec
+from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.applications.followers import FOLLOWS, derived_template, updated_follower
+from orchestr8.applications.objects import (
+    PORT_NAME,
+    ROLLING_UPDATE,
+    UNPROBED_SECONDS,
+    Document,
+    SpecEdit,
+    annotations_of,
+    main_container,
+    readiness_probes,
+    set_annotation,
+)
+from orchestr8.applications.update import IMAGE_PORT, writable_volumes
+from orchestr8.errors import Conflict
+
+
+def without_removed(edit: SpecEdit, live: Document) -> Document:
+    """Return the Deployment without what the edit removes. The user's own containers keep their volumes."""
+    result = copy.deepcopy(live)
+    template, container = result["spec"]["template"], main_container(result)
+    pod, secrets = template["spec"], edit.removed_secrets
+    _remove(container, "env", lambda each: each["name"] in edit.removed_env)
+    _remove(container, "envFrom", lambda each: each.keys() == {"secretRef"} and each["secretRef"]["name"] in secrets)
+    _remove(container, "volumeMounts", lambda each: each["name"] in edit.unmounted)
+    containers = (*pod["containers"], *pod.get("initContainers", ()))
+    if unused := set(edit.unmounted) - {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}:
+        _remove(pod, "volumes", lambda each: each["name"] in unused)
+        filled = annotations_of(template).get(FILL_FROM_IMAGE, "").split(",")
+        set_annotation(template, FILL_FROM_IMAGE, ",".join(each for each in filled if each not in unused))
+        if not writable_volumes(pod):
+            result["spec"]["strategy"] = ROLLING_UPDATE
+    for port in (each for each in container.get("ports", ()) if each.get("name") == PORT_NAME):
+        if "health_path" in edit.cleared:
+            container.update(readiness_probes(PORT_NAME))
+        if "port" in edit.cleared:
+            set_annotation(result, IMAGE_PORT, str(port["containerPort"]))
+    return result
+
+
+def follower_object(spec: WorkerSpec | CronJobSpec, deployment: Document, live: Document | None) -> Document:
+    """Return the worker or cron job as `create --from` does, but keep the user's edits. Raises Conflict."""
+    followed = deployment["metadata"]["name"]
+    if live is not None and live["metadata"].get("labels", {}).get(FOLLOWS) != followed:
+        raise Conflict(f"{live['kind']} {spec.name} already exists and does not follow {followed}: choose another name")
+    result = updated_follower(live, deployment) if live else _new_follower(spec, deployment)
+    if isinstance(spec, CronJobSpec):
+        result["spec"]["schedule"] = spec.schedule
+    else:
+        result["spec"]["replicas"] = 1 if spec.replicas is None else spec.replicas
+    result["spec"].get("jobTemplate", result)["spec"]["template"]["spec"]["containers"][0]["command"] = [*spec.command]
+    return result
+
+
+def _new_follower(spec: WorkerSpec | CronJobSpec, deployment: Document) -> Document:
+    template = derived_template(deployment, spec.name)
+    head = {"metadata": {"name": spec.name, "labels": {FOLLOWS: deployment["metadata"]["name"]}}}
+    if isinstance(spec, CronJobSpec):
+        template["spec"]["restartPolicy"] = "OnFailure"
+        job = {"spec": {"template": template}}
+        return {"apiVersion": "batch/v1", "kind": "CronJob", **head, "spec": {"jobTemplate": job}}
+    template["metadata"]["labels"] = labels = {"app": spec.name}
+    fields = {"selector": {"matchLabels": labels}, "minReadySeconds": UNPROBED_SECONDS, "template": template}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", **head, "spec": fields}
+
+
+def _remove(owner: Document, field: str, is_removed: Callable[[Document], bool]) -> None:
+    if kept := [each for each in owner.pop(field, ()) if not is_removed(each)]:
+        owner[field] = kept

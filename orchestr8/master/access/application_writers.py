@@ -1,0 +1,39 @@
+"""Record who has edited or deleted an Application, under a seal like that of operation_requests.py. Pure."""
+
+from __future__ import annotations
+
+import hmac
+
+import msgspec
+
+from orchestr8.api.application import Application
+from orchestr8.backup.key_sync import shared_key
+from orchestr8.master.access.owners import Owner
+from orchestr8.store.view import View
+
+
+class ApplicationWriter(msgspec.Struct, frozen=True):
+    """``revision`` is that of the store, which reveals a later restore of the cluster's state."""
+
+    owner: Owner
+    revision: int
+
+
+def with_writer(view: View, app: Application, owner: Owner, *, is_deletion: bool = False) -> Application:
+    text = msgspec.json.encode(ApplicationWriter(owner, view.revision)).decode()
+    sealed = f"{_seal(view, app, text, is_deletion=is_deletion)} {text}"
+    return app.with_status(msgspec.structs.replace(app.status, writer=sealed))
+
+
+def sealed_writer(view: View, app: Application) -> ApplicationWriter | None:
+    """Return None if a master of an earlier release has admitted the latest edit or the deletion."""
+    seal, _, text = app.status.writer.partition(" ")
+    expected = _seal(view, app, text, is_deletion=app.obj.metadata.deletion_timestamp is not None)
+    is_valid = shared_key(view) is not None and hmac.compare_digest(seal.encode(), expected.encode())
+    return msgspec.json.decode(text, type=ApplicationWriter) if is_valid else None
+
+
+def _seal(view: View, app: Application, writer: str, *, is_deletion: bool) -> str:
+    key, request = shared_key(view), None if is_deletion else (app.generation, app.spec)
+    message = msgspec.json.encode(("application", app.obj.metadata.uid, request, writer), order="sorted")
+    return hmac.new(key.secret if key is not None else b"", message, "sha256").hexdigest()

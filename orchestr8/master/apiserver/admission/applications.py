@@ -1,0 +1,91 @@
+"""Admit edits and deletions of Applications, and record the user as whom the leader carries them out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from orchestr8.api import kinds
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import FINALIZER, Application, ApplicationSpec
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL, normalize_host
+from orchestr8.applications.spec_edits import edit_problems
+from orchestr8.applications.variables import OWN_SECRET
+from orchestr8.errors import Cause, Conflict, Forbidden
+from orchestr8.master.access.application_writers import with_writer
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.owners import new_owner
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest
+from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.master.apiserver.request_warnings import add_warnings
+from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.store.view import View
+
+
+def _check_may_deploy(identity: Identity, view: View, namespace: str, name: str) -> None:
+    update = Attributes("update", "apps", "deployments", namespace=namespace, name=name)
+    if not authorization.is_allowed(identity, update, view):
+        authorization.check(identity, Attributes("create", "apps", "deployments", namespace=namespace), view)
+
+
+def admit_application(request: AdmissionRequest, obj: Any) -> Any:
+    """Return ``obj``, which has its new generation, with the writer of its spec. Raises Forbidden and Invalid."""
+    view, context, namespace, name = request.view, request.context, request.target.namespace, request.name
+    if request.target.subresource:
+        raise Forbidden(f'applications "{name}" is forbidden: only the masters write the status of an application')
+    if request.old is not None and request.old.spec == obj.spec:
+        return obj
+    if obj.metadata.deletion_timestamp:
+        raise Conflict(f"application {name} is being deleted: try again when it is gone")
+    _check_may_deploy(context.identity, view, namespace, name)
+    try:
+        spec = msgspec.convert(obj.spec, ApplicationSpec)
+    except msgspec.ValidationError as error:
+        message, _, path = str(error).partition(" - at `$")
+        raise_invalid(request.target, name, (Cause(f"spec{path.rstrip('`')}"[:200], message[:200]),))
+    old = None
+    if ApplicationMembers(view, namespace, name).workloads:  # an import may arrive before the adoption
+        old = Application.of(request.old).spec if request.old is not None else spec if spec.source.upload else None
+    raise_invalid(request.target, name, tuple(edit_problems(name, spec, old)))
+    before, after = ({*map(normalize_host, (*each.hosts, *each.redirects))} for each in (old or spec, spec))
+    add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
+    return with_writer(view, Application.of(obj), new_owner(context.identity, view, context.now)).obj
+
+
+def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
+    """Return the Application with its deleter and its finalizer. Raises Forbidden.
+
+    It has no finalizer until now, because a leader of an earlier release would never remove one.
+    """
+    app, meta = Application.of(obj), obj.metadata
+    members = ApplicationMembers(view, meta.namespace, meta.name)
+    needed = [(kinds.name_of(each), each.metadata.name) for each in members.removable()]
+    for kind_name, name in (*needed, *([("ConfigMap", "")] if app.spec.source.git else ())):
+        kind = kinds.by_name(kind_name)
+        permission = Attributes("delete", kind.group, kind.plural, namespace=meta.namespace, name=name)
+        authorization.check(context.identity, permission, view)
+    add_warnings(_deletion_warnings(members))
+    marked = with_writer(view, app, new_owner(context.identity, view, context.now), is_deletion=True).obj
+    return with_metadata(marked, finalizers=tuple(dict.fromkeys((*meta.finalizers, FINALIZER))))
+
+
+def _deletion_warnings(members: ApplicationMembers) -> Iterator[str]:
+    where = f"-n {members.namespace}"
+    for name in (each.metadata.name for each in members.databases):
+        yield f"the database {name} is kept. To delete it: orchestr8 database delete {name} {where}"
+    claims = (*members.claims, *members.labelled(PersistentVolumeClaim))
+    for name in dict.fromkeys(each.metadata.name for each in claims if DATABASE_LABEL not in each.metadata.labels):
+        yield f"the claim {name} is kept. To delete its data: orchestr8 delete pvc {name} {where}"
+    if any(OWN_SECRET in each.metadata.labels for each in members.labelled(Secret)):
+        selector = f"{APPLICATION_LABEL}={members.name}"
+        yield f"the secret variables are kept. To delete them: orchestr8 delete secret -l {selector} {where}"
+    for ingress in members.labelled(Ingress):
+        yield from (f"{rule.host} is no longer served" for rule in ingress.spec.rules if rule.host)

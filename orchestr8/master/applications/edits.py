@@ -1,0 +1,172 @@
+"""Carry out the edits and deletions of Applications, as the users whom admission has recorded."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Iterator
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api import kinds
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import DOWN, FINALIZER, RELEASING, STORED_KIND, Application, BuildOptions, ReleaseSummary
+from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.machinery.deletion import is_finished
+from orchestr8.api.meta import without_finalizer
+from orchestr8.api.operation import FAILED, PENDING, RELEASE, ReleaseParameters
+from orchestr8.applications.release_request import release_target
+from orchestr8.applications.spec import differing_fields
+from orchestr8.applications.spec_edits import edit_problems, edit_request, follow_request
+from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, TooManyRequests
+from orchestr8.master.access.application_writers import sealed_writer
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.operations.concealment import conceal
+from orchestr8.master.operations.objects import predates_restore
+from orchestr8.master.operations.requested import is_transient
+from orchestr8.master.operations.route import cancel_step, new_operation, operation_spec
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
+from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.sources.branches import combined_step
+from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.store.command import Delete
+from orchestr8.store.view import View
+
+
+def application_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
+    view = deps.store.view()
+    for _, namespace, name in (each.key for each in view.stored_list(STORED_KIND)):
+        app = find_application(view, namespace, name)
+        assert app is not None
+        meta, work = app.obj.metadata, _ApplicationWrite(deps, app)
+        if meta.deletion_timestamp and FINALIZER in meta.finalizers:
+            yield LeaderJob((meta.uid, app.status.writer), work.delete, namespace, report=work.report_failed_deletion)
+        elif app.has_new_spec and not meta.deletion_timestamp:
+            yield LeaderJob((meta.uid, app.generation), work.release, namespace)
+
+
+class _ApplicationWrite:
+    """One generation of an Application. The runner repeats its work until the object shows that it is done."""
+
+    def __init__(self, deps: ApiDeps, app: Application) -> None:
+        self._deps, self._app = deps, app
+        self._namespace, self._name = app.obj.metadata.namespace, app.obj.metadata.name
+
+    async def release(self, _: StartedJob) -> None:
+        seen, spec, writer = self._observe(), self._app.spec, self._writer()
+        release = ReleaseSummary(phase=PENDING, generation=self._app.generation, arrival=seen.view.revision)
+        # The next push would use the options of a failed release.
+        has_pending_options = seen.source and seen.source.application and seen.source.application.has_new_options
+        if writer is None:
+            message = (
+                "the edit was ignored, because it came through a master of an earlier release or from a restored "
+                "state, or its writer has lost access: repeat it"
+            )
+            await self._accept(replace(release, phase=FAILED, message=message), is_held=False)
+        elif seen.unfinished:
+            return  # the difference is known only after they have ended
+        elif seen.workloads and not has_pending_options and not differing_fields(spec, seen.spec):
+            await self._accept(None, is_held=False)
+        else:
+            try:
+                steps = await self._start(seen, writer)
+            except (Orchestr8Error, msgspec.ValidationError) as error:
+                if isinstance(error, Orchestr8Error) and (is_transient(error) or isinstance(error, TooManyRequests)):
+                    raise
+                release, steps = replace(release, phase=FAILED, message=str(error)), []
+            operation = steps[0].writes[0].key.name if steps else ""
+            await self._accept(replace(release, operation=operation), *steps, is_held=True)
+
+    async def _start(self, seen: ObservedApplication, writer: Identity) -> list[TransactionStep]:
+        """Follow the branch, or return the steps that start the release. The first one creates its operation."""
+        deps, view, spec = self._deps, seen.view, self._app.spec
+        for each in edit_problems(self._name, spec, seen.spec if seen.workloads else None):
+            raise BadRequest(f"{each.field}: {each.message}")  # the objects have changed since the admission
+        request = edit_request(self._namespace, self._name, spec, seen.spec, seen.image)
+        if spec.source.git:
+            await follow_branch(deps, writer, follow_request(spec, request, await self._build_args(seen, writer)))
+            return []
+        parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
+        wanted = operation_spec(RELEASE, release_target(request), parameters)
+        operation = new_operation(deps, view, writer, self._namespace, wanted).obj
+        return [
+            TransactionStep((unchanged(operation),), (put(operation),)),
+            *filter(None, [self._unfollow(writer, view)]),
+        ]
+
+    async def _build_args(self, seen: ObservedApplication, writer: Identity) -> dict[str, str] | None:
+        """Return None to keep the arguments of `deploy URL`, which the spec does not show."""
+        name, earlier = ((each.source.build or BuildOptions()).args_secret for each in (self._app.spec, seen.spec))
+        if not name:
+            return {} if earlier else None
+        if (secret := await RequesterApi(self._deps, writer, self._namespace).find("Secret", name)) is None:
+            raise NotFound(f"spec.source.build.argsSecret: secret {name} does not exist")
+        return {key: base64.b64decode(text).decode(errors="replace") for key, text in secret.get("data", {}).items()}
+
+    async def _accept(self, release: ReleaseSummary | None, *steps: TransactionStep, is_held: bool) -> None:
+        def accepted(app: Application) -> CustomObject:
+            status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options="")
+            status = replace(status, current_release=release or status.current_release)
+            if release and release.phase == PENDING:
+                status = replace(status, health=RELEASING, message="")
+            return app.with_status(status).with_observed_spec(app.spec).obj
+
+        await self._change(accepted, *steps)
+
+    async def delete(self, _: StartedJob) -> None:
+        """Without a trusted deleter, only the Application goes, and its objects are adopted again."""
+        deps, writer = self._deps, self._writer()
+        namespace = deps.store.view().stored("Namespace", "", self._namespace)
+        if writer is not None and namespace is not None and not namespace.obj.metadata.deletion_timestamp:
+            await propose_steps(deps, partial(self._unfollow, writer))
+            if unfinished := self._observe().unfinished:
+                await propose_steps(deps, *(partial(cancel_step, each) for each in unfinished))
+                return  # an undo would write the objects again
+            api, members = RequesterApi(deps, writer, self._namespace), self._observe().removable()
+            for each in (each for each in members if not each.metadata.deletion_timestamp):
+                target = api.target(kinds.name_of(each), each.metadata.name)
+                options = {"propagationPolicy": "Background", "preconditions": {"uid": each.metadata.uid}}
+                await api.client.request("DELETE", target, options)
+            if any(deps.store.view().stored(*key_of(each)) for each in members):
+                return
+        await self._change(lambda app: without_finalizer(app.obj, FINALIZER))
+
+    async def report_failed_deletion(self, failure: str) -> None:
+        message = f"the deletion is incomplete: {failure}"
+        await self._change(lambda app: app.with_status(replace(app.status, health=DOWN, message=message)).obj)
+
+    def _unfollow(self, writer: Identity, view: View) -> TransactionStep | None:
+        """Return the step of `source remove`, after which the previews are deleted too."""
+        if (source := self._observe().source) is None:
+            return None
+        authorization.check(writer, Attributes("delete", resource="configmaps", namespace=self._namespace), view)
+        return TransactionStep((), (Delete(source.key),))
+
+    async def _change(self, change: Callable[[Application], CustomObject], *steps: TransactionStep) -> None:
+        def step(view: View) -> TransactionStep | None:
+            app, uid = find_application(view, self._namespace, self._name), self._app.obj.metadata.uid
+            if not (app and app.has_new_spec and (app.obj.metadata.uid, app.generation) == (uid, self._app.generation)):
+                return None
+            write = Delete(key_of(obj)) if is_finished(obj := change(app)) else put(obj)
+            return combined_step(TransactionStep((unchanged(app.obj),), (write,)), *steps)
+
+        await propose_steps(self._deps, step)
+
+    def _observe(self) -> ObservedApplication:
+        return ObservedApplication(self._deps.store.view(), self._namespace, self._name)
+
+    def _writer(self) -> Identity | None:
+        view = self._deps.store.view()
+        if (writer := sealed_writer(view, self._app)) is None or predates_restore(view, writer.revision):
+            return None
+        owner = writer.owner
+        has_access = not (owner.has_lost_access(view, self._deps.trust.revoked) or owner.removed_provider(view))
+        return replace(owner.identity, login=owner.login) if has_access else None

@@ -1,0 +1,90 @@
+"""Record what `deploy` is told in the Application, in the transaction that starts its release. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from orchestr8.api.application import RELEASING, Application, ReleaseSummary
+from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.operation import PENDING, Operation
+from orchestr8.applications.git_release import with_earlier_options
+from orchestr8.applications.origin import is_same_place
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.applications.spec import deployed_source, synchronized, with_options
+from orchestr8.applications.variables import env_files_annotation
+from orchestr8.errors import Conflict
+from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.reconcile import is_defined
+from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.state.application_members import ApplicationMembers, find_application
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.store.view import View
+
+
+def is_unsettled(view: View, namespace: str, name: str) -> bool:
+    """Return whether a deletion or an earlier edit would overwrite a release that starts now."""
+    app = find_application(view, namespace, name)
+    return app is not None and app.has_new_spec and bool(app.status.writer)
+
+
+def check_settled(view: View, namespace: str, name: str) -> None:
+    if is_unsettled(view, namespace, name):
+        raise Conflict(
+            f"nothing was deployed, because an edit or the deletion of application {name} is unfinished. "
+            f"Try again afterwards: see `orchestr8 describe app {name} -n {namespace}`"
+        )
+
+
+def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
+    """Add the options of a first release that has created no workload, and put the source into the origin.
+
+    The workloads record the origin, so the undo of a release also takes back its source.
+    """
+    options = request.application
+    if options.origin and request.source:
+        request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
+    app = find_application(view, options.namespace, options.name)
+    if not (_is_recorded(request) and app and app.status.kept_options):
+        return request
+    uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
+    new, old = options.origin, kept.application.origin
+    is_other = (options.is_name_implied and new and old and not is_same_place(new, old)) or uid != app.obj.metadata.uid
+    if (
+        is_other
+        or is_project != bool(request.project)
+        or ApplicationMembers(view, options.namespace, options.name).workloads
+    ):
+        return request
+    env = {name: value for name, value in kept.application.env.items() if name not in options.unset_env}
+    return with_earlier_options(request, replace(kept, application=replace(kept.application, env=env)))
+
+
+def record_step(request: ReleaseRequest, uid: str, operation: Operation, view: View) -> TransactionStep | None:
+    """The requester needs no right to the Application, because it only describes what the release does."""
+    options, created = request.application, operation.obj.metadata.creation_timestamp
+    if not _is_recorded(request) or not is_defined(view):
+        return None
+    check_settled(view, options.namespace, options.name)
+    metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=uid, creation_timestamp=created)
+    app = find_application(view, options.namespace, options.name) or Application.new(metadata)
+    seen, kept = ObservedApplication(view, options.namespace, options.name), ""
+    spec = seen.spec
+    if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
+        project = request.project.name if request.project else ""
+        spec = replace(spec, source=deployed_source(options.origin, options.image, project))
+    if not seen.workloads:
+        plain = replace(options, is_image_loaded=False, architecture="", is_env_file_implied=False)
+        first = ReleaseRequest(application=plain, release_command=request.release_command)
+        kept = conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)
+        annotations = app.obj.metadata.annotations | env_files_annotation(options.env_file_paths)
+        app = Application.of(with_metadata(app.obj, annotations=annotations))
+    release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
+    status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
+    status = status if seen.workloads else replace(status, version="")
+    changed = app.with_status(status).with_observed_spec(synchronized(app.spec, with_options(spec, request)))
+    return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
+
+
+def _is_recorded(request: ReleaseRequest) -> bool:
+    """A database is no application. `compose up` has no options to keep, so its project is simply adopted."""
+    return request.database is None and not (request.project and request.project.up)
