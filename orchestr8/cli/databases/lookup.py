@@ -8,8 +8,7 @@ from contextlib import suppress
 import click
 
 from orchestr8.api.validation import syntax
-from orchestr8.applications.databases.objects import Database
-from orchestr8.applications.variables import variable_references
+from orchestr8.applications.databases.objects import Database, clients_of
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import read_objects
 from orchestr8.cli.failures import NOT_FOUND, Failure
@@ -53,8 +52,5 @@ def workloads_using(cluster: Cluster, name: str) -> list[str]:
     users = []
     for plural in ("deployments", "statefulsets", "daemonsets", "cronjobs"):
         with suppress(Forbidden):
-            for each in cluster.list(cluster.find(plural), cluster.namespace):
-                template = each["spec"].get("jobTemplate", each)["spec"]["template"]
-                if any(reference[:2] == ("Secret", name) for reference in variable_references(template)):
-                    users.append(f"{each['kind'].lower()}/{each['metadata']['name']}")
-    return [each for each in users if each != f"deployment/{name}"]
+            users += clients_of(name, cluster.list(cluster.find(plural), cluster.namespace))
+    return users

@@ -1,12 +1,14 @@
 """Serve /orchestr8/v1/databases. Every write is an API request with the caller's permissions.
 
 GET  databases/NS                                   {engines, hasBackupTarget}
-POST databases/NS[?dryRun=All]   DatabaseRequest    create the missing objects, for the dashboard: {steps}
+POST databases/NS[?dryRun=All]   DatabaseRequest    start its release, for clients of version 0.2: {steps}
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
 """
 
 from __future__ import annotations
 
+import msgspec
+import trio
 from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
@@ -17,18 +19,15 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases import objects
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
-from orchestr8.applications.update import CLAIM
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import AnyResponse, json_response
-from orchestr8.master.apiserver.object_client import ObjectClient
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Response, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.volume_rules.backup_target import read_target
 
-_API_VERSIONS = {"Deployment": "apps/v1", "NetworkPolicy": "networking.k8s.io/v1"}
 _NEWEST_VERSION = 99
 
 
@@ -49,25 +48,34 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
 
 
 async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -> AnyResponse:
-    def target(kind: str, name: str = "") -> ResourceTarget:
-        return client.target(_API_VERSIONS.get(kind, "v1"), kind, request.namespace, name)
+    """Respond as soon as the objects exist. The client has already asked about deleted data."""
+    failure: Document = {}
+
+    def exists() -> bool:
+        return deps.store.view().get(Deployment, request.namespace, request.name) is not None
+
+    async def read_progress(line: bytes) -> None:
+        failure.update(msgspec.json.decode(line).get("error", ()))
+        if exists():
+            following.cancel()
 
     objects.check_request(request)
-    client = ObjectClient(deps, call.api)
-    names = objects.object_names(request, await client.find(target("Deployment", request.name)))
-    live = {kind: found for kind, name in names.items() if (found := await client.find(target(kind, name)))}
-    if "Deployment" in live:
+    await deps.store.read_barrier()
+    if exists():
         raise AlreadyExists(f"deployment {request.name} already exists: choose another name or namespace")
-    planned = objects.database_objects(request, live, deps.names.random_bytes(24).hex())
-    if CLAIM not in live:
-        selector = f"{objects.DATABASE_LABEL}={request.name}"
-        objects.check_no_claim(
-            request.name, (await client.request("GET", target(CLAIM), labelSelector=selector))["items"]
-        )
-    missing: list[Document] = [each for each in planned if each["kind"] not in live]
-    for dry_run in ("All",) if call.request.query.text("dryRun") else ("All", ""):
-        for each in missing:
-            await client.create(target(each["kind"]), each, dryRun=dry_run)
+    body = msgspec.json.encode({"application": {"name": request.name, "image": ""}, "database": request})
+    preview = await call.api("POST", f"/orchestr8/v1/deploy-plan/{request.namespace}/release", "", body, JSON)
+    if not isinstance(preview, Response) or preview.status >= 400:
+        return preview
+    if not call.request.query.text("dryRun"):
+        progress = await call.api("POST", f"/orchestr8/v1/app-releases/{request.namespace}", "", body, JSON)
+        if not isinstance(progress, StreamResponse):
+            return progress
+        with trio.CancelScope() as following:
+            await progress.run(read_progress)
+        if failure:
+            raise HttpError(failure["code"], failure.get("reason", ""), failure["message"])
+    missing = (each["object"] for each in msgspec.json.decode(preview.body)["steps"] if each["action"] == "create")
     created = ({"kind": each["kind"], "metadata": {"name": each["metadata"]["name"]}} for each in missing)
     return json_response({"steps": [{"action": "create", "object": each} for each in created]})
 

@@ -74,11 +74,12 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     ]
     target = services or scope.target()
     claims = {name for each in target for name in _claims_of(each)}
+    databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
     with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
         request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
+        databases = [] if request.database else databases
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
         yield from (Use(NODE, each.node, NEEDS) for each in request.pending_builds if not status.committed)
-    databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
     own_pods = pods_of(view, operation.obj)
     for job in view.list(Job, operation.namespace) if status.committed else ():  # it may be a migration
         if object_name(job.metadata.labels.get(PROJECT_LABEL, "")) == scope.name:

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import database_objects, object_names
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, object_key
+from orchestr8.applications.update import CLAIM
+from orchestr8.master.applications.followers import other_workloads
 from orchestr8.master.applications.planners.base import PlanInputs, Planner
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.state import ReleaseState
+from orchestr8.master.clones.record import find_production
 from orchestr8.master.clones.released_objects import adjust_for_copy
+from orchestr8.master.volume_rules.backup_target import read_target
 
 _PASSWORD_BYTES = 24
 
 
 class DatabasePlanner(Planner):
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
-        self.inputs = replace(self.inputs, databases=list(filter(None, [self.request.database])))
+        random = self.api.deps.names.random_bytes(32).hex()  # also in a preview, because users apply its Secret
+        self.inputs = replace(self.inputs, databases=list(filter(None, [self.request.database])), random=random)
         return await self.plan()
 
     async def plan(self) -> ReleasePlan:
@@ -40,3 +47,27 @@ async def with_databases(api: RequesterApi, plan: ReleasePlan, inputs: PlanInput
             live=plan.live | {object_key(each): each for each in live.values()},
         )
     return plan
+
+
+async def warn_about_database(session: ReleaseSession, name: str, state: ReleaseState) -> None:
+    """Say how well a ready database is protected. A project says so only once, and its previews never."""
+    deployment, namespace = await session.find("Deployment", name), session.namespace
+    if deployment is None or (database := databases.Database.of(deployment)) is None:
+        return
+    if ("Secret", name) in state.created:
+        running = (each for each in await other_workloads(session) if object_key(each) not in state.restarted)
+        if clients := " ".join(databases.clients_of(name, running)):
+            session.warn(f"the password is new, so restart the workloads that have the old one: {clients}")
+    if state.project and (("Deployment", name) not in state.created or find_production(session.view, namespace)):
+        return
+    if read_target(session.view) is None:
+        session.warn(
+            "the database is NOT backed up, because the cluster has no backup target. Its hourly backups "
+            "start once you set one with `orchestr8 backup target set`"
+        )
+    claim = await session.find(CLAIM, database.claim)
+    if claim is not None and claim["spec"].get("storageClassName") == LOCAL_CLASS:
+        session.warn(
+            "the volume has no snapshots, so a backup that is made during writes may be unusable. To fix that: "
+            f"orchestr8 volume move {database.claim} -n {namespace} --class disk --stop-pods"
+        )

@@ -1,0 +1,55 @@
+"""The leader creates a database, guards its earlier data, and says how well the data is protected."""
+
+from __future__ import annotations
+
+import json
+
+import yaml
+
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import JSON, Query, Request
+from tests.simulation.procedures.harness import simulated_cluster
+from tests.support.apiserver.local_api import ADMIN
+
+CREATE = "database create postgres db --storage-class local"
+
+
+async def test_deleted_database_returns_with_its_data_and_a_new_password(tmp_path, autojump_clock, monkeypatch):
+    async def output_of(line):
+        return await cluster.fail(line, 0)
+
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        first = await output_of(f"{CREATE} --version 17")
+        assert "NOT backed up" in first and "has no snapshots" in first and "password" not in first
+        await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --database db")
+        volume = cluster.storage.volume("db-postgres17").metadata.name
+        await cluster.run("database delete db --yes")
+        await cluster.set_backup_target()
+
+        assert "--version 17 --deleted-data restore" in await cluster.fail(CREATE, 2)
+        assert "db-postgres17 would start empty" in await cluster.fail(f"{CREATE} --version 17", 2)
+        assert "data of an earlier claim" in await output_of(f"{CREATE} --version 17 --dry-run")
+        printed = [await cluster.run(f"{CREATE} --version 18 --dry-run -o yaml") for _ in range(2)]
+        assert len({next(yaml.safe_load_all(each))["data"]["DATABASE_PASSWORD"] for each in printed}) == 2
+
+        second = await output_of(f"{CREATE} --version 17 --deleted-data restore")
+        assert "have the old one: deployment/web" in second and "NOT backed up" not in second
+        assert cluster.storage.volume("db-postgres17").metadata.name == volume
+        assert len((await cluster.run(f"{CREATE} -o name")).splitlines()) == 5
+
+
+async def test_released_route_responds_once_the_objects_exist(tmp_path, autojump_clock):
+    async def post(query="", namespace="default"):
+        path, body = f"/orchestr8/v1/databases/{namespace}", b'{"engine": "valkey", "name": "cache"}'
+        request = Request("POST", path, Query.parse(query), {"content-type": JSON}, body, ADMIN)
+        return await ApiHandler(cluster.world.api()[0]).handle(request)
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(f"cordon {' '.join(cluster.world.workers)}")
+        preview = await post("dryRun=All")
+        assert len(json.loads(preview.body)["steps"]) == 5 and not cluster.view.list(Deployment)
+        assert (await post()).body == preview.body and cluster.view.list(Deployment)
+        assert [(await post()).status, (await post(namespace="missing")).status] == [409, 404]
