@@ -19,12 +19,13 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL, check_no_cl
 from orchestr8.applications.objects import Document
 from orchestr8.applications.update import CLAIM, check_not_deleted
 from orchestr8.errors import Conflict, Forbidden
-from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request, Response
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.operations.arbiter import is_holder
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import operation_spec, start_child
@@ -46,9 +47,12 @@ async def check_claims(
     """
     existing = {name: claim for name in sorted(used) if (claim := await api.find(CLAIM, name))}
     _check_copied(api.namespace, {name: _annotation(claim, COPY_STATE) for name, claim in existing.items()})
+    running = filter(is_holder, unfinished_requests(api.view, api.namespace))
+    restoring = {each.spec.target for each in running if each.spec.type == RESTORE}
     for name, claim in existing.items():
         check_not_deleted(claim)
-        _check_restored(claim, "its restore has not finished", Conflict.code)
+        if name not in restoring:  # otherwise this is a preview, and the release will wait
+            _check_restored(claim, "its restore has not finished", Conflict.code)
         if choice == "restore":
             await _warn_not_restored(api, name)
     found: dict[str, list[EarlierData]] = {}

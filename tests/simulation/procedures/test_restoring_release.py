@@ -8,7 +8,9 @@ import pytest
 import trio
 
 from orchestr8.api.operation import RELEASE, RESTORE
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.well_known import COPY_STATE, COPYING
 from orchestr8.cli.deployment import deleted_data
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.operations import requested
@@ -100,6 +102,26 @@ async def test_request_to_restore_does_not_start_empty_while_the_trash_is_unread
             await cluster.wait_for("the release runs", lambda: running(cluster, RELEASE))
             await worker.start()
         assert not cluster.view.list(PersistentVolume)
+
+
+async def test_editor_gets_data_from_the_trash_but_not_from_a_backup(tmp_path, autojump_clock):
+    async with deployed(tmp_path) as cluster:
+        await cluster.run("create rolebinding jo --clusterrole edit --user jo")
+        await lose_claim(cluster, "trash")
+        await cluster.run(f"{RESTORING} --as jo")
+        assert cluster.storage.read("db-data") == ["start", "start"]
+        await lose_claim(cluster, "backup")
+        assert "`create` on operations" in await cluster.fail(f"{RESTORING} --as jo", 5)
+        assert not cluster.view.list(PersistentVolumeClaim)
+
+
+async def test_discarded_copy_of_a_docker_volume_is_not_restored(tmp_path, autojump_clock):
+    async with deployed(tmp_path) as cluster:
+        await cluster.run(f"annotate pvc db-data {COPY_STATE}={COPYING}")
+        assert "orchestr8 delete pvc db-data" in await cluster.fail(DEPLOY, 4)
+        await lose_claim(cluster, "trash")
+        assert "unfinished copy" in await cluster.fail(RESTORING, 4)
+        assert not cluster.view.list(PersistentVolumeClaim)
 
 
 async def test_question_on_a_terminal_has_no_default(tmp_path, autojump_clock, monkeypatch):
