@@ -90,7 +90,8 @@ AREAS = {
     ),
     "git sources": Area(
         "master/sources outbound cli/sources.py cli/verbs/source.py",
-        "integration/master/sources integration/outbound cluster/test_push.py cluster/test_sources.py "
+        "integration/master/sources integration/outbound cluster/test_push.py "
+        "cluster/test_push_compose.py cluster/test_sources.py "
         "install/test_sources.py",
     ),
     "compose": Area(
