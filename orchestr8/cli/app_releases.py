@@ -29,6 +29,7 @@ from orchestr8.util.programs import run_program
 from orchestr8.util.terminal_text import sanitized
 
 RELEASES_PATH = "/orchestr8/v1/app-releases"
+PREVIEW_INLINE_BYTES = 2_100_000  # of a bundle; the Secrets for a larger one need an existing namespace
 _MAX_MASTERS = 7
 _INLINE_BYTES, _PART_BYTES = 96_000, 1_000_000
 _GIT_SECONDS = 10
@@ -64,14 +65,14 @@ def run_release(cluster: Cluster, request: ReleaseRequest, printer: OutputPrinte
 
 def preview_release(cluster: Cluster, request: ReleaseRequest, *, diff: bool = False) -> ReleasePreview:
     path = f"/orchestr8/v1/deploy-plan/{quote(cluster.namespace)}/release?diff={str(diff).lower()}"
-    with _request_body(cluster, request) as body:
+    with _request_body(cluster, request, PREVIEW_INLINE_BYTES) as body:
         return msgspec.convert(cluster.api.request("POST", path, body).json(), ReleasePreview)
 
 
 @contextlib.contextmanager
-def _request_body(cluster: Cluster, request: ReleaseRequest) -> Iterator[Document]:
+def _request_body(cluster: Cluster, request: ReleaseRequest, inline_bytes: int = _INLINE_BYTES) -> Iterator[Document]:
     """Put a large bundle into Secrets meanwhile. If the client is lost, the operation deletes them."""
-    if (project := request.project) is None or len(project.bundle) <= _INLINE_BYTES:
+    if (project := request.project) is None or len(project.bundle) <= inline_bytes:
         yield msgspec.to_builtins(request)
         return
     if len(project.bundle) > BUNDLE_PARTS_MAX * _PART_BYTES:

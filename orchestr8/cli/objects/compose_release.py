@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.cli.app_releases import find_releasing_master, preview_release, unfinished_releases
+from orchestr8.cli.app_releases import PREVIEW_INLINE_BYTES, find_releasing_master, preview_release, unfinished_releases
 from orchestr8.cli.builds.compose import service_builds
 from orchestr8.cli.builds.images import ImageBuild
 from orchestr8.cli.builds.request import BuildRequest
@@ -56,7 +56,8 @@ def prepare_release(
         request = replace(request, project=replace(project, builds=service_builds(builds, dry_run=True)))
         if dry_run:
             return request
-        preview_release(objects.cluster, request)  # a project that is refused leaves no namespace behind
+        if len(project.bundle) <= PREVIEW_INLINE_BYTES:
+            preview_release(objects.cluster, request)  # a project that is refused leaves no namespace behind
         objects.create_namespace()
     return replace(request, project=replace(project, builds=service_builds(builds, dry_run=False)))
 

@@ -1,11 +1,15 @@
-"""`compose up` with services that exit, and after edits."""
+"""`compose up` and `deploy` with services that exit or are unhealthy, and after edits."""
 
 from __future__ import annotations
 
 import json
 
+import trio
+
 from orchestr8.api.workloads.replicas import ReplicaSet
-from tests.simulation.procedures.harness import simulated_cluster
+from orchestr8.master.access.operation_requests import operations_in
+from tests.fakes.processes import Process
+from tests.simulation.procedures.harness import SERVER, simulated_cluster
 from tests.support.compose import edits
 
 
@@ -78,3 +82,67 @@ async def test_random_edits_end_as_a_fresh_start_would_with_the_data_kept(tmp_pa
         assert await state() == {} and "motd" not in await cluster.run("get configmaps -n shop -o json")
         await cluster.run(f"{compose} up")
         assert edited and await state() == edited and data() == [["named"], ["declared"]]
+
+
+def deploy_service(directory, name, **keys):
+    """Return the command for a project with the one service "web"."""
+    write_project(directory, json.dumps({"services": {"web": {"image": "web", **keys}}}))
+    return f"deploy {directory} --name {name}"
+
+
+async def test_a_deployed_service_must_keep_running_or_succeed(tmp_path, autojump_clock, monkeypatch):
+    def start(process, argv, *others, **named):
+        """Run the next script at each start of the service. The last one is repeated."""
+        if "scripted" in argv:
+            argv = ["sh", "-c", attempts.pop(0) if attempts[1:] else attempts[0]]
+        original(process, argv, *others, **named)
+
+    def deploy(name, *scripts, **keys):
+        attempts[:] = scripts
+        return deploy_service(tmp_path, name, command="scripted", **keys)
+
+    attempts, original = [], Process.__init__
+    monkeypatch.setattr(Process, "__init__", start)
+    checked = {"healthcheck": {"test": ["CMD", "true"]}}
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy("succeeds", "sleep 1"))
+        for name, keys in (("recovers", {}), ("recovers-checked", checked)):
+            await cluster.run(deploy(name, "exit 3", SERVER, **keys))
+            assert [each.status.container_statuses[0].restart_count for each in cluster.pods("web", name)] == [1]
+        assert "code 3" in await cluster.fail(deploy("late", "sleep 2; exit 3"))
+        assert "code 3" in await cluster.fail(deploy("checked", "exit 3", **checked))
+        timed_out = await cluster.fail(f"{deploy('hurried', 'exit 3')} --timeout 8s", exit_code=7)
+        assert "code 3" in timed_out.partition("error:")[2]
+
+
+async def test_only_a_new_pod_is_unhealthy_and_only_after_its_start_period_and_retries(tmp_path, autojump_clock):
+    check = {"test": ["CMD", "false"], "interval": "5s", "retries": 2, "start_period": "30s"}
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        deploy, started = deploy_service(tmp_path, "shop", command="serve", healthcheck=check), trio.current_time()
+        assert "failed its health check" in await cluster.fail(deploy)
+        assert 40 <= trio.current_time() - started < 55
+        await cluster.fail(f"{deploy} --timeout 50s", exit_code=7)
+
+
+async def test_down_cancels_the_running_and_the_waiting_release(tmp_path, autojump_clock):
+    def unfinished():
+        return [each for each in operations_in(cluster.view) if not each.is_finished]
+
+    async def up():
+        assert "was cancelled" in await cluster.fail(f"{compose} up", exit_code=4)
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        image, waits = cluster.push("registry.test/app:1"), {"setup": {"condition": "service_completed_successfully"}}
+        services = {"setup": {"image": image}, "web": {"image": image, "depends_on": waits}}
+        compose = write_project(tmp_path, json.dumps({"services": services}))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(up)
+            await cluster.wait_for("the job runs", lambda: cluster.pods("setup", "shop"))
+            nursery.start_soon(up)
+            await cluster.wait_for("a second release waits", lambda: len(unfinished()) == 2)
+            await cluster.fail(f"{compose} down stup", exit_code=3)
+            await cluster.run(f"{compose} down --dry-run")
+            assert [each.spec.cancel for each in unfinished()] == [False, False]
+            await cluster.run(f"{compose} down")
+            assert not unfinished() and not cluster.pods("", "shop")
+        assert await cluster.run("get deploy,jobs,services -n shop -o name") == ""

@@ -189,7 +189,11 @@ async def test_only_project_objects_are_removed_and_volumes_only_on_request() ->
 @pytest.mark.parametrize(
     ("text", "code", "message"),
     [
-        (PROJECT.replace("data", "mine"), 4, "mine in namespace shop does not belong to project shop"),
+        (
+            PROJECT.replace("data", "mine"),
+            4,
+            "mine already exists in namespace shop, and does not belong to project shop",
+        ),
         (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "the PersistentVolumeClaim data does not exist"),
         (one_service("secrets: [a_b]", "secrets: {a_b: {external: true}}"), 3, "generic a-b -n shop --from-file=a_b="),
         (PROJECT.replace("ports:", "dns_search: 'a b', ports:"), 9, "compose.yaml: Deployment web: "),
@@ -418,7 +422,7 @@ async def test_an_interrupted_update_continues_and_says_so(monkeypatch: pytest.M
     ("text", "code", "message"),
     [
         ("services: {web: {build: ., runtime: kata}}", 9, "runtime: not supported"),
-        ("services: {web: {build: missing}}", 4, "must be a directory"),
+        ("services: {web: {build: missing}}", 1, "must be a directory"),
         ("services: {web: {build: .}}", 1, "Dockerfile does not exist"),
         (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "create namespace shop"),
     ],
