@@ -152,7 +152,7 @@ class BuildContext:
         )
 
 
-def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes], name: str) -> bytes | None:
+def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes]) -> bytes | None:
     """Copy a file and update its header. Return the digest of the copy, or None if the file has vanished."""
     try:
         file = path.open("rb")

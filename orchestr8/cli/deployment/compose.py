@@ -104,8 +104,7 @@ def _load_project(directory: Path | None, options: ProjectOptions) -> Project:
 def _check_frontend(cluster: Cluster, project: Project, options: ProjectOptions) -> None:
     """Fail before a long upload. The leader chooses the frontend again."""
     service, port = options.service or project.settings.service, options.port or project.settings.port
-    live = read_objects(cluster, frontends.object_names(project))
-    own = {kind: each for kind, each in live.items() if frontends.belongs_to(project, each)}
+    own = read_objects(cluster, dict.fromkeys(("Service", "Ingress"), frontends.ingress_name(project.name)))
     builds = any("build" in each for each in project.services.values())
     if options.host.main and not (own or builds or service) and (project.directory / "Dockerfile").is_file():
         # Such a Compose file often holds only a database for development, which must not get the host name.

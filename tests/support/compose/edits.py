@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import Any
 
+from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+
 Object = dict[str, Any]
 KINDS = ("Deployment", "DaemonSet", "Job", "Service", "NetworkPolicy", "ConfigMap", "Secret")
 SERVER = "trap 'exit 0' TERM; sleep 86400"
@@ -61,6 +63,7 @@ def comparable(objects: Iterable[Object]) -> dict[str, Object]:
         if "compose.orchestr8.io/project" not in metadata.get("labels", {}):
             continue
         history = ("deployment.kubernetes.io/revision", "kubectl.kubernetes.io/last-applied-configuration")
+        history += (RELEASED_AT, RELEASED_BY)
         annotations = {key: text for key, text in metadata.get("annotations", {}).items() if key not in history}
         if spec.get("clusterIP") != "None":
             _drop(spec, "clusterIP", "clusterIPs")
