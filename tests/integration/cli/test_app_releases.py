@@ -86,13 +86,14 @@ def test_operation_does_not_reveal_the_request(admin: Cli) -> None:
 
 
 @pytest.mark.parametrize(
-    "refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"')]
+    "refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"'), None]
 )
-def test_masters_of_an_earlier_release_are_skipped(refusal: Exception) -> None:
+def test_masters_of_an_earlier_release_are_skipped(refusal: Exception | None) -> None:
     def connect(*servers: str) -> SimpleNamespace:
-        def get(path: str) -> None:
-            if api.server != "new":
+        def get(path: str) -> dict:
+            if api.server != "new" and refusal is not None:
                 raise refusal
+            return {"plans": True} if api.server == "new" else {}  # as version 0.2 responds
 
         def next_server() -> None:
             api.server = servers[(servers.index(api.server) + 1) % len(servers)]

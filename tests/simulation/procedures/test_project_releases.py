@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import random
 
+import pytest
+
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from tests.simulation.procedures.harness import simulated_cluster
 
@@ -82,6 +84,7 @@ async def test_a_job_runs_after_a_restore_point_and_again_after_an_undo(tmp_path
         assert (running(cluster), cluster.storage.read("data")) == (["web v2"], ["v1", "v2"])
 
 
+@pytest.mark.slow
 async def test_project_is_released_once_whichever_step_kills_the_leader(tmp_path, autojump_clock):
     def project(version, ending=""):
         web = service(cluster, version, depends_on=["api"], volumes=["data:/data"])
@@ -95,13 +98,13 @@ async def test_project_is_released_once_whichever_step_kills_the_leader(tmp_path
         await cluster.run(project("v0"))
         versions = ["v0"]
         for step in cluster.every_step():
-            async with cluster.killing_leader_at(3 * step):
+            async with cluster.killing_leader_at(step):
                 await cluster.run(project(version := f"v{step}"))
                 assert running(cluster) == [f"api {version}", f"web {version}"]
             assert cluster.storage.last_restore_point("data") == versions
             versions.append(version)
             assert cluster.storage.read("data") == versions
-        assert cluster.kills >= 5
+        assert cluster.kills >= 15
         assert "The previous version is running again" in await cluster.fail(project("next", "; exit 1"))
         assert running(cluster) == [f"api {version}", f"web {version}"]
 
