@@ -60,6 +60,13 @@ async def test_objects_are_adopted_and_the_spec_follows_them(tmp_path, autojump_
         await cluster.run(f"compose -p shop -f {tmp_path}/compose.yaml up")
         app = await settled(cluster, namespace="shop")
         assert (app.spec.source.compose.project, app.status.workloads) == ("shop", ("deployment/web",))
+        assert "kind: Application" not in await cluster.run("export - -n shop")
+        for target in ("app/shop -n shop", "namespace/shop"):
+            await cluster.run(f"delete {target}", "y\n")
+            await cluster.wait_for("it is gone", lambda: not (shop(cluster, "shop") or cluster.pods("", "shop")))
+            await cluster.run(f"revert {target} --yes")
+            assert (await settled(cluster, namespace="shop")).spec == app.spec
+        assert operations_in(cluster.view) == []
         await cluster.run(f"compose -p shop -f {tmp_path}/compose.yaml down")
         await cluster.wait_for("the project is gone", lambda: not shop(cluster, "shop"))
 
@@ -126,7 +133,7 @@ async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autoju
         )
         await cluster.apply(first)
         assert (await released(cluster)).generation == 1 and served(cluster) == ["v1"]
-        await cluster.apply(first)
+        await cluster.run("apply --server-side -f -", json.dumps(first))
         app = await settled(cluster)
         assert (app.obj.spec, app.generation, len(operations_in(cluster.view))) == (first["spec"], 1, 1)
         assert names(cluster, "Deployment") == ["mail", "queue", "shop"] and len(container().volume_mounts) == 2

@@ -355,9 +355,9 @@ async def test_failed_first_release_says_that_its_options_are_kept(world, autoju
     kept = "The next deploy keeps these options"
     assert kept in printed(await world.release("shop:1", envSecrets=["keys"]), WARNING)[-1]
     assert "secret keys" in (await world.release("shop:1"))[-1]["error"]["message"]
-    await world.api.create("/api/v1/namespaces/default/secrets", {"metadata": {"name": "keys"}})
+    await world.call("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "keys"}})
     assert kept in (await migrated(world, "shop:1", "Failed"))[-1]["error"]["message"]
-    message = (await world.release("shop:bad", command=""))[-1]["error"]["message"]
+    message = (await world.release("shop:bad"))[-1]["error"]["message"]
     assert kept not in message and "none is running yet" in message
 
 

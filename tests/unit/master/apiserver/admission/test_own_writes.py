@@ -26,6 +26,7 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Forbidden
 from orchestr8.master.apiserver.admission import own_writes, unseen_writes
 from orchestr8.master.apiserver.admission.own_writes import OwnWriteAdmission
+from orchestr8.master.applications.controller import APPLICATION_CONTROLLER
 from orchestr8.master.controller_registry import ControllerSettings, controllers, run_controllers
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
@@ -269,6 +270,7 @@ def test_resources_of_unseen_writes_exist() -> None:
 async def test_listed_controllers_exist(api: Api) -> None:
     detector = FailureDetector(Beating(), 0, 3)
     names = {each.name for each in controllers(ControllerSettings(), api.deps.names, detector)}
+    names.add(APPLICATION_CONTROLLER.name)
     assert {*own_writes._UNREVIEWED_CONTROLLERS, *own_writes._INDEPENDENT_CONTROLLERS, *own_writes._ACCOUNTS} <= names
 
 
