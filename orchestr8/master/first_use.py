@@ -77,6 +77,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "compose.membership",
         "master.applications.edits",
         "master.applications.reconcile",
+        "master.sources.followed",
     ),
     ("Operation.ops.orchestr8.io",): (
         "api.custom.cel_rules",
