@@ -27,13 +27,11 @@ def parse_hosts(hosts: Sequence[str], redirects: Sequence[str]) -> HostChange:
     return HostChange(served[0] if served else "", served[1:], redirected, removed)
 
 
-def checked_sites(
-    cluster: Cluster, ingress: str, live: Document | None, change: HostChange, main: str = ""
-) -> list[HttpsSite]:
-    """Return the sites that the change names, and last that of ``main``. Raises an error if one cannot be served."""
+def checked_sites(cluster: Cluster, ingress: str, live: Document | None, change: HostChange) -> list[HttpsSite]:
+    """Return the sites that the change names. Raises an error if one cannot be served."""
     opened = opened_hosts(change, live)
     guards = HttpsSite(cluster, main_host(HostChange(), live)).report().get("restricted", ()) if opened else ()
-    sites = [HttpsSite(cluster, host) for host in (*(each for each in change.served if each != main), main) if host]
+    sites = [HttpsSite(cluster, host) for host in change.served]
     for site in sites:
         site.check(ingress, guards if site.host in opened else ())
     return sites

@@ -59,20 +59,19 @@ def roll_back_project(cluster: Cluster, app: LiveApplication, *, asks: bool, dry
     return list(steps)
 
 
-def check_other_services(cluster: Cluster, app: LiveApplication, data_plan: dict[str, Any]) -> None:
+def check_other_services(cluster: Cluster, app: LiveApplication, main: ResourceRef, data_plan: dict[str, Any]) -> None:
     """Raise Conflict if a rollback with data, which changes only the main service, would leave others behind."""
-    main = app.main_workload(cluster)
     own, behind = f"{main.resource.singular}/{main.name}", {*data_plan["newerImages"]} & {*app.status.workloads}
-    with contextlib.suppress(NotFound):
+    undo = f"orchestr8 rollout undo {app.argument}"
+    advice = f"Roll back the services with `{undo}`, and then choose a --to-point from `rollout history`"
+    with contextlib.suppress(NotFound, Conflict):
         targets = {each["workload"]: each["revision"] for each in _fetch_plan(cluster, app)["steps"]}
         if targets.pop(own, None) == data_plan["revision"]:
             behind.update(targets)
+            advice = f"Roll back the services first: {undo} && {undo} --to-point {data_plan['point']}"
     if behind and not data_plan["unfinished"]:
-        undo = f"orchestr8 rollout undo {app.argument}"
-        raise Conflict(
-            f"nothing was changed, because {', '.join(sorted(behind))} would run another version on the restored data. "
-            f"Roll back the services first: {undo} && {undo} --to-point {data_plan['point']}"
-        )
+        names = ", ".join(sorted(behind))
+        raise Conflict(f"nothing was changed, because {names} would run another version on the old data. {advice}")
 
 
 def _fetch_plan(cluster: Cluster, app: LiveApplication) -> Any:

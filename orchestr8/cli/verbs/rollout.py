@@ -220,7 +220,7 @@ def undo_rollouts(
             if wait:
                 wait_rolled_out(cluster, each, each.namespace, wait_seconds)
         return
-    items = [main_workload(cluster, each) for each in items]
+    items = project.workloads(cluster)[:1] if project else [main_workload(cluster, each) for each in items]
     if interactive and not to_revision:
         rows = revision_picker.fetch_revisions(cluster, items[0])
         revision_picker.print_revisions(rows)
@@ -233,7 +233,7 @@ def undo_rollouts(
     restarted: list[ResourceRef] = []
     for item in items:
         if with_data:
-            check = partial(check_other_services, cluster, project) if project else None
+            check = partial(check_other_services, cluster, project, item) if project else None
             owners = roll_back_with_data(cluster, item, to_revision, to_point or "", check, dry_run=dry_run, yes=yes)
             restarted = _workloads_among(cluster, owners, item.namespace)
         elif dry_run:

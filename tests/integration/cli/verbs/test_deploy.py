@@ -110,3 +110,16 @@ def test_expose_can_be_repeated_and_the_ca_is_printed_only_for_all_of_its_hosts(
     # The certificate is not ordered until the owner of the new host is stored.
     result = until("the order exists", lambda: admin(command), holds=lambda each: "being changed" not in each.output)
     assert result.exit_code == 1 and "can also sign for bank.example" in result.output, result.output
+
+
+@pytest.mark.parametrize("is_project", [False, True])
+def test_expose_adds_a_name_to_an_application(admin: Cli, tmp_path: Path, is_project: bool) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, expose: [80], deploy: {replicas: 0}}}")
+    name, source = ("project", tmp_path) if is_project else ("single", "--image web --port 80")
+    for line in (f"deploy {source} --name {name} --host {name}.example", f"expose app/{name} --host {name}.test"):
+        admin(f"{line} -n {name} {NO_WAIT}")
+        host, query = line.split()[-1], f"get app {name} -n {name} -o jsonpath={{.spec.hosts}}"
+        hosts = until(
+            "the name is listed", lambda query=query: admin(query).output, holds=lambda text, host=host: host in text
+        )
+    assert json.loads(hosts) == [f"{name}.example", f"{name}.test"]

@@ -120,6 +120,6 @@ def test_documented_removal_includes_workers_and_cron_jobs(cli: Cli) -> None:
     cli("deploy --image removed --timeout 0s")
     cli.ok("create deployment removed-worker --from deploy/removed")
     cli.ok("create cronjob removed-mail --from deploy/removed --schedule @yearly")
-    for command in re.findall(r"`orchestr8 (delete [^`]*=)shop`", manual):
+    for command in re.findall(r"orchestr8 (delete app )shop", manual):
         cli.ok(f"{command}removed")
     assert "removed" not in cli.ok("get deploy,cronjob -o name")

@@ -1,0 +1,74 @@
+"""A second `deploy` from a directory finds its application and its build options."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+
+from orchestr8.applications.clone import CLONE_OF
+from orchestr8.cli.builds.request import BuiltImage
+from orchestr8.cli.deployment import application
+from tests.simulation.procedures.harness import simulated_cluster
+
+IMAGE = "localhost/built:1"
+
+
+@pytest.fixture
+def builds(monkeypatch):
+    """Record the namespace and the request of each build, instead of uploading it."""
+
+    def prepare_image(cluster, request):
+        found.append((cluster.namespace, dataclasses.replace(request, architecture="")))
+        return BuiltImage(IMAGE, (), (), "amd64"), None
+
+    found = []
+    monkeypatch.setattr(application, "prepare_image", prepare_image)
+    return found
+
+
+def write_directory(cluster, home):
+    for worker in cluster.world.workers.values():
+        worker.runtime.images.add(IMAGE)
+    (directory := home / "shop").mkdir()
+    for name in ("Dockerfile", "live.dockerfile", "token"):
+        (directory / name).write_text("FROM scratch")
+    return directory
+
+
+async def test_build_options_are_kept_but_read_nothing_outside(tmp_path, autojump_clock, builds, monkeypatch):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        directory = write_directory(cluster, tmp_path)
+        deploy, secret = f"deploy {directory}", f"--build-secret id=token,src={directory}/token"
+        options = "--dockerfile live.dockerfile --target web --local --build-arg KEY=hunter2"
+        await cluster.run(f"{deploy} --name store -n live {options} {secret}")
+        await cluster.run(deploy)
+        assert builds[1] == builds[0] and builds[0][1].args == {"KEY": "hunter2"}
+        assert "hunter2" not in await cluster.run("get app store -n live -o yaml")
+        assert "--name store" in await cluster.fail(f"{deploy} --dockerfile Dockerfile", 4)
+
+        (directory / "token").rename(tmp_path / "private")
+        (directory / "token").symlink_to(tmp_path / "private")
+        assert "pass --build-secret again" in await cluster.fail(deploy, 2)
+        monkeypatch.setenv("TOKEN", "1")
+        await cluster.run(f"{deploy} --build-secret id=token,env=TOKEN")
+        assert "id=token,env=TOKEN" in await cluster.fail(deploy, 2)
+
+        await cluster.run(f"{deploy} --build-secret= --build-arg= --target= --dockerfile= --no-local")
+        await cluster.run(deploy)
+        last = builds[-1][1]
+        assert last.name == "store" and not any((last.secrets, last.args, last.target, last.dockerfile, last.local))
+
+
+async def test_application_is_chosen_only_if_there_is_no_doubt(tmp_path, autojump_clock, builds):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        deploy = f"deploy {write_directory(cluster, tmp_path)}"
+        await cluster.run(f"{deploy} -n test")
+        next(tmp_path.glob(".cache/orchestr8/deployed-*")).unlink()  # as if another user had deployed this path
+        assert "`--name shop -n test`" in await cluster.fail(deploy, 2)
+        await cluster.run(f"{deploy} -n live")
+        assert "`--name shop -n live` or `--name shop -n test`" in await cluster.fail(deploy, 2)
+        await cluster.run(f"annotate namespace test {CLONE_OF}=live")
+        for options in ("", "-n default", ""):
+            await cluster.run(f"{deploy} {options}")
+        assert [namespace for namespace, _ in builds] == ["test", "live", "live", "default", "default"]
