@@ -13,7 +13,7 @@ from orchestr8.cli.failures import NOT_FOUND, Failure, failure
 from orchestr8.cli.objects.rollouts import KINDS
 from orchestr8.client.resources import Resource
 from orchestr8.compose.objects import PROJECT_LABEL, label_value, object_name
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 APPLICATIONS = Resource(GROUP, "v1", PLURAL, KIND, namespaced=True)
 _NAMESPACES_SHOWN = 5
@@ -64,6 +64,8 @@ class LiveApplication(NamedTuple):
 
 
 def read_application(cluster: Cluster, item: ResourceRef) -> LiveApplication:
+    if not item.name:
+        raise BadRequest("specify the application as app/NAME")
     try:
         return LiveApplication.parse(cluster.get(item))
     except NotFound as error:

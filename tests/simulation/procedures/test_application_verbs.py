@@ -27,6 +27,7 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
         usage = await cluster.run("top app/shop --since 1h --no-headers")
         assert {line.partition("-")[0] for line in usage.splitlines()} == {"shop"}
         assert "pod/worker-" in await cluster.run("timeline app/shop")
+        assert "app/NAME" in await cluster.fail("logs app/")
         for line in ("get app", "describe app", "delete app", "top app"):
             assert "`-n default`" in await cluster.fail(f"{line} shop -n kube-public", 3)
         for line in ("logs", "why", "rollback", "rollout follow", "export", "scale --replicas 1"):
