@@ -30,7 +30,7 @@ from orchestr8.errors import BadRequest, Conflict
 _BACKEND = "compose.orchestr8.io/backend"  # on the Ingress's Service: the Compose service that it selects
 _DECLARED = "compose.orchestr8.io/backend-ports"  # its ports in the file; the chosen port is kept until they change
 _FILE_HOSTS = "compose.orchestr8.io/file-hosts"  # the names in the file's x-orchestr8 key
-_PROXY_PORTS = (80, 443)
+PROXY_PORTS = (80, 443)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -137,7 +137,7 @@ def frontend_objects(
     """
     name, own = ingress_name(project.name), labels(project.name)
     selector = labels(project.name, _pod_owner(conversion, frontend.service))
-    ports = [{"name": PORT_NAME, "port": _PROXY_PORTS[0], "protocol": "TCP", "targetPort": frontend.port}]
+    ports = [{"name": PORT_NAME, "port": PROXY_PORTS[0], "protocol": "TCP", "targetPort": frontend.port}]
     declared = str(_tcp_ports(project.services[frontend.service]))
     # The proxies use their nodes' addresses, which no pod selector matches.
     allowed = [{"ports": [{"port": frontend.port, "protocol": "TCP"}]}]
@@ -176,4 +176,4 @@ def _tcp_ports(service: Service) -> list[int]:
 
 
 def uses_proxy_port(port: Object) -> bool:
-    return port["protocol"].lower() == "tcp" and values.port_range(port.get("published") or 0)[0] in _PROXY_PORTS
+    return port["protocol"].lower() == "tcp" and values.port_range(port.get("published") or 0)[0] in PROXY_PORTS

@@ -9,7 +9,6 @@ from orchestr8.applications.objects import DATABASE_URL, set_annotation
 from orchestr8.applications.project_request import ProjectDatabase
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.compose.convert import ConvertedProject
-from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
 from orchestr8.manifests.manifest_text import ManifestError
 
@@ -32,8 +31,6 @@ def use_databases(project: Project, converted: ConvertedProject, main: str) -> l
     for database in project.settings.databases:
         name, clients = database.request.name, database.services or default
         variable, key = database.variable or ENGINES[database.request.engine].variable, f"x-orchestr8.databases.{name}"
-        if name in map(object_name, project.all_services):
-            raise ManifestError(project.where, f"{key}: a service has the same name: rename one of them")
         if not clients:
             raise ManifestError(project.where, f"{key}.services: list the services that get {variable}")
         for service in filter(containers.__contains__, clients):

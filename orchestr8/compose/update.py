@@ -20,8 +20,9 @@ from orchestr8.applications.project_request import UpOptions
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED
 from orchestr8.compose.for_release import ProjectConversion
+from orchestr8.compose.frontend import PROXY_PORTS
 from orchestr8.compose.live import annotation, service_of, services_in
-from orchestr8.compose.objects import SPEC_DIGEST, Object, claims_in, filled, label_value
+from orchestr8.compose.objects import PROJECT_LABEL, SPEC_DIGEST, Object, claims_in, filled, label_value
 from orchestr8.errors import Conflict
 
 _FILE_KINDS = ("Secret", "ConfigMap")
@@ -71,7 +72,7 @@ class ProjectUpdate:
             leftovers=[
                 Removal.of(each)
                 for each in unused
-                if each["kind"] not in WORKLOAD_KINDS and object_key(each) not in self._kept_files
+                if not _must_go_first(each) and object_key(each) not in self._kept_files
             ],
             main=main[1] if main[0] == "Deployment" else "",
             hosts=conversion.hosts,
@@ -81,8 +82,11 @@ class ProjectUpdate:
     def warnings(self) -> Iterator[str]:
         yield from self._converted.warnings
         if self._orphans and not self._up.remove_orphans:
-            names = ", ".join(sorted(set(map(service_of, self._orphans))))
-            yield f"{names}: no longer in the files but still running; use `orchestr8 compose up --remove-orphans`"
+            names, metadata = sorted(set(map(service_of, self._orphans))), self._orphans[0]["metadata"]
+            project = metadata["labels"].get(PROJECT_LABEL)  # `down` leaves the routes, which lack this label
+            down = f"down -p {project} -n {metadata['namespace']} {' '.join(names)}"
+            command = f"orchestr8 compose {down if project else 'up --remove-orphans'}"
+            yield f"{', '.join(names)}: no longer in the files but still running. To remove: {command}"
         mounted = {name for objects in self._converted.services.values() for name in claims_in(objects[-1])}
         for workload in (each for each in self._running if service_of(each) in self._owners):
             for name in sorted(claims_in(workload) - mounted):
@@ -91,10 +95,7 @@ class ProjectUpdate:
     def _workload(self, owner: str, unused: list[Object], stopped: list[Object]) -> PlannedWorkload:
         converted, seconds = self._converted, self._conversion.unhealthy_seconds
         (*others, workload), group, containers = converted.services[owner], converted.pods[owner], converted.containers
-        # A service that changes its kind or joins this pod stops first, so that it never runs twice.
-        replaced = [
-            each for each in unused if each["kind"] in WORKLOAD_KINDS and self._owners[service_of(each)] == owner
-        ]
+        replaced = [each for each in unused if _must_go_first(each) and self._owners[service_of(each)] == owner]
         if workload["kind"] == "Job" and (live := self._live.get(object_key(workload))) and live not in stopped:
             if is_outdated_job(workload, live):
                 replaced.append(live)
@@ -127,6 +128,13 @@ class ProjectUpdate:
                     advice = "add --remove-orphans" if is_orphan else f"update {owner} in the same command"
                     raise Conflict(f"{leaving[0]} still runs in the pod of {owner}: {advice}")
                 yield workload
+
+
+def _must_go_first(unused: Object) -> bool:
+    """A service that changes its kind or pod must never run twice, and the site's check needs the proxies' ports."""
+    if unused["kind"] == "Service" and unused["spec"].get("type") == "LoadBalancer":
+        return any(each["port"] in PROXY_PORTS for each in unused["spec"]["ports"])
+    return unused["kind"] in WORKLOAD_KINDS
 
 
 def is_outdated_job(job: Object, live: Object) -> bool:

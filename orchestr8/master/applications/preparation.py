@@ -96,7 +96,7 @@ async def _previous_objects(session: ReleaseSession, checked: CheckedPlan) -> li
         for key in checked.results
         if key not in plan.applied or key == plan.main_key or checked.action(key) != "keep"
     ]
-    removed = ((each.kind, each.name) for each in plan.replaced if each.kind in WORKLOAD_KINDS)
+    removed = ((each.kind, each.name) for each in plan.replaced if each.kind in (*WORKLOAD_KINDS, "Service"))
     files = set(map(object_key, plan.files))
     for key in dict.fromkeys([*keys, *removed]):
         live = plan.live.get(key)

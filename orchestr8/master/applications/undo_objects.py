@@ -11,7 +11,7 @@ from orchestr8.api.well_known import NON_REVISION_ANNOTATIONS
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, revisions_among
 from orchestr8.applications.hosts import reverted_ingress
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
-from orchestr8.applications.plan import WORKLOAD_KINDS, Removal
+from orchestr8.applications.plan import Removal
 from orchestr8.applications.update import added_port_name
 from orchestr8.manifests.export import as_manifest
 from orchestr8.master.apiserver.object_client import RequestRejected
@@ -46,7 +46,11 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
     has_set_replicas = is_scaled and (is_applied or name == state.main)
     if edit := session.request.application.edit:
         has_set_replicas |= any(each.name == name for each in edit.workers)
-    if state.project and kind in WORKLOAD_KINDS and (current is None or "deletionTimestamp" in current["metadata"]):
+    if (
+        state.project
+        and Removal.of(previous) in state.project.replaced
+        and (current is None or "deletionTimestamp" in current["metadata"])
+    ):
         await remove_objects(session, [Removal.of(previous)])
         await _create_again(session, previous)
         return
@@ -73,7 +77,7 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
 
 
 async def _create_again(session: ReleaseSession, previous: Document) -> None:
-    """Bring back a workload that the release has replaced. A finished Job must not run again."""
+    """Bring back an object that the release has replaced. A finished Job must not run again."""
     if previous["kind"] != "Job" or previous.get("status", {}).get("active"):
         manifest = (previous["kind"] == "Job" and last_applied(previous)) or as_manifest(previous)
         await apply_object(session, manifest, None, dry_run=False)

@@ -41,11 +41,15 @@ def running(cluster):
 async def test_one_crashing_service_undoes_the_whole_project(tmp_path, autojump_clock):
     async def specs():
         found = json.loads(await cluster.run("get deploy,ds,svc,netpol -o json"))["items"]
-        return {(each["kind"], each["metadata"]["name"]): each["spec"] for each in found}
+        return {
+            (each["kind"], each["metadata"]["name"]): each["spec"] | {"clusterIP": "", "clusterIPs": []}
+            for each in found
+        }
 
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         first = {name: service(cluster, "v1") for name in ("api", "agent", "web")}
         first["api"] |= {"ports": ["8080:80"], "working_dir": "/old"}
+        first["web"]["ports"] = ["80:8000"]  # this Service is deleted before the rollout, and the other one after it
         await cluster.run(deploy(tmp_path, first))
         before = await specs()
 
