@@ -76,7 +76,12 @@ interface Page {
     options?: { optional?: boolean },
   ): Promise<void>;
   /** Calls `draw` with one object, or null if it does not exist, now and after each change. */
-  liveObject(kind: string, namespace: string, name: string, draw: (object: ApiObject | null) => unknown): Promise<void>;
+  liveObject(
+    kind: string | ApiObject,
+    namespace: string,
+    name: string,
+    draw: (object: ApiObject | null) => unknown,
+  ): Promise<void>;
   /** Calls `read` now and then every `seconds`. While it fails, the page warns that it is out of date. */
   every(seconds: number, read: () => unknown): Promise<void>;
 }

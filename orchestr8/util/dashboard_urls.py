@@ -6,6 +6,7 @@ from urllib.parse import quote
 
 DASHBOARD_PATH = "/ui"
 NO_NAMESPACE = "-"
+OWN_GROUP = "ops.orchestr8.io"  # Argo CD has a kind named Application too
 _WORKLOADS = frozenset(
     {"cronjob", "daemonset", "deployment", "job", "replicaset", "replicationcontroller", "statefulset"}
 )
@@ -18,9 +19,11 @@ def page_address(server: str, *parts: str, login_code: str = "") -> str:
     return f"{server.rstrip('/')}{DASHBOARD_PATH}/#/{page}{login}"
 
 
-def object_page(kind: str, namespace: str, name: str) -> tuple[str, ...]:
+def object_page(kind: str, namespace: str, name: str, group: str = "") -> tuple[str, ...]:
     """Return the URL path segments of the most informative page for an object."""
     match kind := kind.lower():
+        case "application" if group == OWN_GROUP:
+            return "apps", namespace, name
         case "pod":
             return "pod", namespace, name
         case "node":

@@ -13,7 +13,7 @@ import click
 
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Orchestr8Error
-from orchestr8.util.dashboard_urls import NO_NAMESPACE, object_page, page_address
+from orchestr8.util.dashboard_urls import NO_NAMESPACE, OWN_GROUP, object_page, page_address
 
 
 class _Page(NamedTuple):
@@ -69,7 +69,7 @@ _LISTS = {
     "Event": "timeline",
 }
 _USES_CHANGED_OBJECTS = ("apply", "compose", "create", "delete")
-_BY_NAMESPACE = ("workloads", "databases", "pod", "network", "storage", "logs", "timeline")
+_BY_NAMESPACE = ("apps", "workloads", "databases", "pod", "network", "storage", "logs", "timeline")
 
 FindResource = Callable[[str], Resource]
 Applied = Sequence[tuple[Resource, str, str]]  # resource, namespace and name
@@ -114,7 +114,7 @@ def _page_for_objects(applied: Applied) -> tuple[tuple[str, ...], str]:
     resources, namespaces, names = zip(*(workloads or applied), strict=True)
     namespace = _common_namespace(namespaces)
     if len(names) == 1:
-        return object_page(resources[0].kind, namespace, names[0]), namespace
+        return object_page(resources[0].kind, namespace, names[0], resources[0].group), namespace
     lists = {_list_page(each) for each in resources}
     return lists.pop() if len(lists) == 1 else ("timeline",), namespace
 
@@ -131,7 +131,13 @@ def _common_namespace(namespaces: Sequence[str]) -> str:
     return distinct.pop() if len(distinct) == 1 else ""
 
 
+def _is_application(resource: Resource) -> bool:
+    return (resource.group, resource.kind) == (OWN_GROUP, "Application")
+
+
 def _list_page(resource: Resource) -> tuple[str, ...]:
+    if _is_application(resource):
+        return ("apps",)
     if resource.kind in _LISTS:
         return (_LISTS[resource.kind],)
     return "objects", f"{resource.plural}.{resource.group}" if resource.group else resource.plural
@@ -141,7 +147,9 @@ def _page_path(page: _Page, words: list[str], namespace: str, find: FindResource
     resource, name = _parse_target(words, page.kind, find) if page.takes_object or not page.name else (None, "")
     if resource is not None and name:
         scope = namespace if resource.namespaced else NO_NAMESPACE
-        return (page.name, scope, resource.kind.lower(), name) if page.name else object_page(resource.kind, scope, name)
+        if page.name and not _is_application(resource):
+            return page.name, scope, resource.kind.lower(), name
+        return object_page(resource.kind, scope, name, resource.group)
     if page.name:
         return ("timeline" if page.name in ("history", "edit") else page.name,)  # these pages require an object
     return _list_page(resource) if resource is not None else ()

@@ -16,7 +16,7 @@ _MINUTES = limits.LOGIN_LINK_SECONDS // 60
 @click.command(
     epilog=f"""\b
 Examples:
-  orchestr8 dashboard                     # Link to the cluster's problems
+  orchestr8 dashboard                     # Link to the applications and problems
   orchestr8 dashboard deploy/web -n shop  # Link to one object
   xdg-open "$(orchestr8 dashboard)"       # Open the dashboard in a browser
   orchestr8 dashboard --host ops.example.org
@@ -60,7 +60,8 @@ def dashboard(
         item, *more = cluster.items(words)
         if more or not item.name:
             raise BadRequest("specify at most one object, such as deploy/web")
-        page = object_page(item.resource.kind, cluster.namespace if item.resource.namespaced else "", item.name)
+        namespace = cluster.namespace if item.resource.namespaced else ""
+        page = object_page(item.resource.kind, namespace, item.name, item.resource.group)
     click.echo(login_link(cluster, *page))
     echo(f"The link works once, expires after {_MINUTES} minutes and grants your permissions.", err=True)
 

@@ -45,7 +45,7 @@ export const ageColumn = {
 };
 
 /** Returns the image name without its registry and path, which are the same in most rows. */
-const imageTag = (image) =>
+export const imageTag = (image) =>
   h(
     "span",
     { class: "mono", title: image },

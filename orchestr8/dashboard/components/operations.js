@@ -1,11 +1,15 @@
-// Lists the backups, restores, moves and rollbacks that are running or have recently finished.
+// Lists the operations that are running or have recently finished, and shows the log of a release.
 
-import { action, age, api, h, status, table } from "../lib/ui.js";
+import { action, age, api, command, dialog, empty, failure, fill, h, notice, quote, status, table } from "../lib/ui.js";
+import { logFigure } from "./crash_log.js";
 import { listOrReason, textColumn } from "./object_parts.js";
 
 const GROUP = "ops.orchestr8.io";
 const TONES = { Succeeded: "ok", Failed: "bad", Cancelled: "idle", Undoing: "warn" };
 const FINISHED = ["Succeeded", "Failed", "Cancelled"];
+const POLL_MS = 1_500;
+
+export const phaseTone = (phase) => TONES[phase] ?? "busy";
 
 const listPath = (namespace) =>
   `/apis/${GROUP}/v1/${namespace ? `namespaces/${encodeURIComponent(namespace)}/` : ""}operations`;
@@ -13,10 +17,7 @@ const startOf = (operation) => operation.status?.startedAt ?? operation.metadata
 
 /** @param {ApiObject} operation */
 function operationState({ status: { phase = "Pending", progress = "", message = "" } = {} }) {
-  return [
-    status(TONES[phase] ?? "busy", `${phase} ${progress}`.trim()),
-    message && h("div", { class: "muted" }, message),
-  ];
+  return [status(phaseTone(phase), `${phase} ${progress}`.trim()), message && h("div", { class: "muted" }, message)];
 }
 
 /** @param {ApiObject} operation */
@@ -32,8 +33,12 @@ function cancelButton({ metadata: { namespace, name }, spec, status: { phase = "
 /**
  * Resolves to a live table of the page's operations, newest first.
  * @param {Page} page
+ * @param {{matches?: (operation: ApiObject) => boolean, empty?: string}} [options]
  */
-export function operationList(page) {
+export function operationList(page, { matches = () => true, ...options } = {}) {
+  /** @param {ApiObject} operation */
+  const log = ({ metadata: { namespace, name }, spec }) =>
+    spec.type === "Release" && logButton(namespace, { operation: name }, name);
   const list = table({
     label: "Operations",
     filter: false,
@@ -44,9 +49,38 @@ export function operationList(page) {
       { title: "State", cell: operationState },
       textColumn("Requested by", (operation) => operation.status?.requester?.user ?? "the cluster"),
       { title: "Started", cell: (operation) => [age(startOf(operation)), " ago"], sort: startOf },
-      { title: "", cell: cancelButton },
+      { title: "", cell: (each) => h("div", { class: "row buttons" }, log(each), cancelButton(each)) },
     ],
+    ...options,
   });
-  const newestFirst = (items) => items.toSorted((a, b) => startOf(b).localeCompare(startOf(a)));
+  const newestFirst = (items) => items.filter(matches).toSorted((a, b) => startOf(b).localeCompare(startOf(a)));
   return listOrReason(page, listPath(page.namespace), list, newestFirst);
+}
+
+export function logButton(namespace, release, name) {
+  const onclick = () => showLog(namespace, release, name);
+  return h("button", { type: "button", class: "quiet", "aria-label": `Log of ${name}`, onclick }, "Log");
+}
+
+/** Shows the output of a release until the user closes it. The operation expires sooner than the records that name it. */
+async function showLog(namespace, release, name) {
+  const body = h("div", { class: "stack" });
+  const follow = command(`orchestr8 rollout follow ${quote(release.operation)} -n ${quote(namespace)}`);
+  const figure = logFigure();
+  let isOpen = true;
+  dialog({ title: `Log of ${name}`, body: [body, follow], wide: true }).then(() => {
+    isOpen = false;
+  });
+  const address = `${listPath(namespace)}/${encodeURIComponent(release.operation)}`;
+  for (; isOpen; await new Promise((resolve) => setTimeout(resolve, POLL_MS))) {
+    try {
+      const { phase, message, error, output = [] } = (await api.get(address)).status;
+      const log = output.length > 0 && figure.show("Log", output.map(([, , text]) => text).join("\n"));
+      fill(body, message && notice(phaseTone(phase), message), error?.hint && h("p", `Next: ${error.hint}`), log);
+      if (FINISHED.includes(phase)) return;
+    } catch (error) {
+      const expired = [release.message && h("p", release.message), empty("The log has expired.")];
+      return fill(body, error.status === 404 ? expired : failure(error));
+    }
+  }
 }

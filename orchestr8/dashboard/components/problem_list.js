@@ -45,6 +45,10 @@ export const hasFailingPods = (problem) =>
 
 export const severityTone = ({ severity }) => (severity === "failure" ? "bad" : "warn");
 
+/** Returns the problems of a namespace, and those without one, which can affect every namespace. */
+export const problemsIn = (namespace, problems) =>
+  problems.filter(({ subject }) => !namespace || [namespace, ""].includes(subject.namespace));
+
 export function backUpButton(afterwards) {
   return action("Back up now", {
     need: { verb: "*", group: "*", resource: "*" },
@@ -163,7 +167,9 @@ function effectList(cause, effects, buttonsOf) {
 
 function subjectLink({ subject: { kind, namespace, name }, hurts }) {
   if (kind === "master") return h("a", { href: href("masters") }, hurts);
-  return name && (kindOf(kind) || kind === "source") ? objectLink(kind, namespace, name, hurts) : hurts;
+  return name && (kindOf(kind) || ["source", "application"].includes(kind))
+    ? objectLink(kind, namespace, name, hurts)
+    : hurts;
 }
 
 /** Returns a link or button that is the dashboard's equivalent of the remedy, if there is one. */

@@ -127,7 +127,7 @@ async function scale(workload) {
 export const rollBackButton = (workload, number) =>
   action("Roll back", { need: patchPermission(workload), run: () => rollBack(workload, number) });
 
-async function rollBack(workload, number) {
+export async function rollBack(workload, number) {
   const { name } = workload.metadata;
   const { spec } = await readUnpaused(workload);
   const [{ revisions }, points] = await Promise.all([api.get(revisionsPath(workload)), restorePoints(workload)]);

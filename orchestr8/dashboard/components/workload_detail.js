@@ -1,20 +1,5 @@
 // Shows one workload: its URLs, ports, rollout, variables, traffic, volumes, usage, pods, revisions and timeline.
-import {
-  age,
-  api,
-  facts,
-  failure,
-  fill,
-  h,
-  href,
-  meter,
-  objectLink,
-  path,
-  section,
-  status,
-  table,
-  tabs,
-} from "../lib/ui.js";
+import { age, facts, fill, h, href, meter, objectLink, path, section, status, table, tabs } from "../lib/ui.js";
 import { editHostButton } from "./host_editor.js";
 import {
   ageColumn,
@@ -23,30 +8,20 @@ import {
   labelFacts,
   lines,
   listOrReason,
-  muted,
   nameColumns,
   named,
   podTable,
   problemsOf,
   redrawPage,
   stateColumn,
-  textColumn,
   timelineOf,
 } from "./object_parts.js";
+import { revisionList, versionOf } from "./revision_list.js";
 import { workloadTraffic } from "./site_traffic.js";
 import { workloadUsage } from "./usage_graph.js";
 import { editVariablesButton } from "./variable_editor.js";
 import { accessView } from "./workload_access.js";
-import {
-  deleteButton,
-  diffButton,
-  healthText,
-  restartButton,
-  resumeButton,
-  revisionsPath,
-  rollBackButton,
-  scaleButton,
-} from "./workload_actions.js";
+import { deleteButton, restartButton, resumeButton, rollBackButton, scaleButton } from "./workload_actions.js";
 import { runCommandButton } from "./workload_command.js";
 import {
   conditionOf,
@@ -93,7 +68,7 @@ export default async function (page) {
     if (object && (!workload || object.metadata.generation !== workload.metadata.generation)) {
       access.show(object, pods);
       fill(variables, variableList(object));
-      volumes.showWorkload(object);
+      volumes.showWorkloads([object]);
     }
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
@@ -158,9 +133,6 @@ export default async function (page) {
   return [problems, tabs(all, page)];
 }
 
-/** Returns a string that changes whenever the list of revisions may have changed. */
-const versionOf = (workload) => workload && `${workload.status?.observedGeneration} ${workloadState(workload).word}`;
-
 function summaryOf(workload) {
   const { kind, metadata, spec } = workload;
   const { tone, word } = workloadState(workload);
@@ -219,54 +191,4 @@ async function jobsOf(page, { metadata: { namespace, uid } }) {
   const list = table({ label: "Jobs", columns, filter: false, empty: "There are no Jobs." });
   const own = (jobs) => jobs.filter((job) => controllerOf(job)?.uid === uid);
   return section("Jobs", await listOrReason(page, path("Job", namespace), list, own));
-}
-
-function revisionList(page, workload) {
-  const buttons = ({ number, isCurrent }) =>
-    isCurrent
-      ? h("span", { class: "badge" }, "current")
-      : h("div", { class: "row buttons" }, diffButton(workload, number), rollBackButton(workload, number));
-  const list = table({
-    label: "Revisions",
-    filter: false,
-    key: (row) => row.number,
-    empty: "There are no revisions yet.",
-    columns: [
-      textColumn("Revision", (row) => String(row.number), { sort: (row) => row.number }),
-      {
-        title: "Images",
-        cell: (row) => [
-          lines(row.images.map((image) => h("span", { class: "mono" }, image))),
-          row.changeCause && muted(row.changeCause),
-        ],
-      },
-      { title: "Author", cell: (row) => row.author || muted("unknown") },
-      { title: "Health", cell: (row) => status(row.healthySeconds && !row.outcome ? "ok" : "idle", healthText(row)) },
-      { title: "Age", cell: (row) => age(row.since), sort: (row) => -Date.parse(row.since) },
-      { title: "", cell: buttons },
-    ],
-  });
-  const refusal = h("div");
-  let rows = new Map(); // reuses unchanged rows, so that their buttons are not replaced under the pointer
-  let newest = 0;
-  async function refresh() {
-    const turn = ++newest;
-    try {
-      const { revisions } = await api.get(revisionsPath(workload), { signal: page.signal });
-      if (turn !== newest) return;
-      revisions.sort((a, b) => b.number - a.number);
-      rows = new Map(revisions.map((row) => [JSON.stringify(row), rows.get(JSON.stringify(row)) ?? row]));
-      list.show([...rows.values()]);
-      list.hidden = false;
-      fill(refusal);
-    } catch (error) {
-      list.hidden = !rows.size;
-      if (!page.signal.aborted) fill(refusal, failure(error));
-    }
-  }
-  return {
-    element: h("div", { class: "stack" }, refusal, list),
-    refresh,
-    times: () => [...rows.values()].map((row) => row.since),
-  };
 }

@@ -9,11 +9,13 @@ import { protectionButton } from "./volume_protection.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
 /**
- * Resolves to a table whose `showWorkload(workload)` renders the volumes.
+ * Resolves to a table whose `showWorkloads(workloads)` renders their volumes.
  * @param {Page} page
+ * @param {string} namespace
+ * @param {(row: ApiObject) => unknown} [isShown]
  */
-export async function volumesView(page, namespace) {
-  let workload;
+export async function volumesView(page, namespace, isShown = () => true) {
+  let workloads = [];
   /** @type {ApiObject[] | null} Null if the user may not list them. */
   let claims = null;
   let volumes = [];
@@ -41,7 +43,7 @@ export async function volumesView(page, namespace) {
   const list = table({
     label: "Volumes",
     filter: false,
-    key: (row) => row.claimName ?? row.name,
+    key: keyOf,
     columns: [
       { title: "Mounted at", cell: (row) => lines(row.paths.map((each) => h("code", each))) },
       {
@@ -56,8 +58,9 @@ export async function volumesView(page, namespace) {
   });
 
   function draw() {
-    if (!workload) return;
-    const rows = volumesOf(workload, claims ?? []).map((row) => {
+    const mounted = workloads.flatMap((each) => volumesOf(each, claims ?? [])).filter(isShown);
+    const rows = [...Map.groupBy(mounted, keyOf).values()].map((uses) => {
+      const row = { ...uses[0], paths: [...new Set(uses.flatMap(({ paths }) => paths))] };
       const claim = claims?.find(({ metadata }) => metadata.name === row.claimName);
       const volume = volumes.find((each) => each.claim === row.claimName);
       const watched = persistentVolumes.find(({ metadata }) => metadata.name === claim?.spec.volumeName);
@@ -88,12 +91,14 @@ export async function volumesView(page, namespace) {
     draw();
   }
   await page.live(path("PersistentVolumeClaim", namespace), onClaims, { optional: true });
-  const showWorkload = (newest) => {
-    workload = newest;
+  const showWorkloads = (newest) => {
+    workloads = newest;
     draw();
   };
-  return Object.assign(list, { showWorkload });
+  return Object.assign(list, { showWorkloads });
 }
+
+const keyOf = ({ claimName, name }) => (claimName ? `claim ${claimName}` : name);
 
 const setUpLink = () => h("a", { class: "button", href: href("storage") }, "Set up backups");
 
@@ -110,7 +115,7 @@ function volumesOf(workload, claims) {
     name,
     source,
     claimName: source.persistentVolumeClaim?.claimName,
-    paths: [...new Set(mounts.filter((each) => each.name === name).map((each) => each.mountPath))],
+    paths: mounts.filter((each) => each.name === name).map((each) => each.mountPath),
   }));
 }
 

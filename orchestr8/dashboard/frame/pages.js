@@ -7,6 +7,7 @@ const page = (name, title, key = "", group = "", icon = "") => ({ name, title, k
 const circle = (x, y, radius) => `M${x} ${y - radius}a${radius} ${radius} 0 1 0 .01 0z`;
 
 export const PAGES = [
+  page("apps", "Applications", "h", "Applications", "M2 2.5h12v11H2zM2 6h12M4.5 4.25h.1"),
   page("problems", "Problems", "p", "Applications", "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5v.1"),
   page("deploy", "Deploy", "d", "Applications", "M8 10.5V2M4.5 5.5L8 2l3.5 3.5M2 10v4h12v-4"),
   page("workloads", "Workloads", "w", "Applications", "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"),

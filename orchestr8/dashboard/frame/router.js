@@ -31,7 +31,7 @@ export async function showPage(namespace, { takeFocus }) {
   shown = new AbortController();
   const { signal } = shown;
   const {
-    parts: [name = "problems", ...parts],
+    parts: [name = "apps", ...parts],
     query,
   } = here();
   const known = PAGES.find((each) => each.name === name);

@@ -39,6 +39,7 @@ export function setQuery(values) {
 
 export function objectHref(kind, namespace, name) {
   kind = kind.toLowerCase();
+  if (kind === "application") return href("apps", namespace, name);
   if (kind === "pod") return href("pod", namespace, name);
   if (kind === "node") return href("nodes", name);
   if (kind === "source") return href("sources");

@@ -1,7 +1,8 @@
-// The Problems page, which is also the start page.
+// The Problems page: the cluster's summary and all of its problems.
 
-import { groupByCause, hasFailingPods, problemList } from "../components/problem_list.js";
-import { duration, fill, h, href, requireKind, status } from "../lib/ui.js";
+import { groupByCause, hasFailingPods, problemList, problemsIn } from "../components/problem_list.js";
+import { rollBackRemedy } from "../components/rollback_remedy.js";
+import { duration, fill, h, href, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
 
@@ -14,23 +15,11 @@ export default async function (page) {
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
   let report;
 
-  // The workload actions are loaded only if a rollout is stuck.
-  const isStuck = (problem) => /^orchestr8 (rollout undo|rollback) /.test(problem.remedy);
-  const cards = problemList([], (problem) => {
-    if (!isStuck(problem)) return null;
-    const { kind, ...metadata } = problem.subject;
-    const revision = Number(problem.remedy.match(/--to-revision[ =](\d+)/)?.[1]) || undefined;
-    const place = h("span");
-    import("../components/workload_actions.js").then(({ rollBackButton }) =>
-      fill(place, rollBackButton({ kind: requireKind(kind).kind, metadata }, revision)),
-    );
-    return place;
-  });
+  const cards = problemList([], rollBackRemedy);
 
   function draw() {
     const { summary, problems, total } = report;
-    // A problem without a namespace can affect every namespace.
-    const own = problems.filter(({ subject }) => !page.namespace || [page.namespace, ""].includes(subject.namespace));
+    const own = problemsIn(page.namespace, problems);
     const words = search.value.toLowerCase().split(/\s+/);
     const found = groupByCause(own).filter((group) => words.every((word) => group.map(textOf).join().includes(word)));
     const more = found.length - MAX_CARDS;

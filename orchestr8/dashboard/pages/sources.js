@@ -74,7 +74,7 @@ function card(source, refresh) {
     found.error && [notice("bad", h("strong", "Failing", since, ": "), found.error), remedy(found.remedy)],
     application?.isOverridden && notice("warn", "The Deployment no longer runs this commit, as after a rollback."),
     facts([
-      ["Application", application && objectLink("Deployment", namespace, name, name)],
+      ["Application", application && objectLink("Application", namespace, name)],
       ["Repository", h("span", { class: "mono" }, spec.url)],
       [
         application ? "Builds" : "Syncs",

@@ -13,7 +13,7 @@ ADDRESSES = (
     *("problems", "masters", "audit", "whatif", "whatif?drain=w1", "sources", "notifications", "nodes", "nodes/w1"),
     *("workloads", "databases", "pod", "network", "storage", "timeline", "logs", "objects/configmaps"),
     *(f"{page}/shop/deployment/named" for page in ("workloads", "logs", "timeline", "history", "edit")),
-    *("timeline/-/node/w1", "images", "access", "settings", "add-node"),
+    *("timeline/-/node/w1", "images", "access", "settings", "add-node", "apps", "apps/shop/named"),
 )
 
 

@@ -62,7 +62,7 @@ def test_page_checks_detect_injected_violations(cluster, visit):
 
 
 def test_problems_are_live_escaped_and_filtered_by_permissions(cluster, shop, visit):
-    admin, member, default = visit("admin"), visit("member"), Space(cluster.api, "default")
+    admin, member, default = visit("admin", "problems"), visit("member", "problems"), Space(cluster.api, "default")
     broken = container(image=HOSTILE)
     shop.create(pod("frame-own", broken))
     default.create(pod("frame-foreign", broken))
@@ -70,7 +70,7 @@ def test_problems_are_live_escaped_and_filtered_by_permissions(cluster, shop, vi
     def card(tab, name):
         return tab.page.locator(".problem", has_text=name)
 
-    for tab in (admin, visit("viewer")):
+    for tab in (admin, visit("viewer", "problems")):
         expect(card(tab, "frame-foreign")).to_be_visible()
         masters = len(cluster.masters)
         expect(tab.page.locator(".tiles")).to_contain_text(f"Masters{masters}/{masters}Nodes ready2/2")
@@ -98,7 +98,7 @@ def test_stuck_rollout_is_rolled_back_from_the_problems_page(cluster, shop, visi
     shop.live_pods("frame-stuck", 1)
     nowhere = {"spec": {"nodeSelector": {"no": "such"}}}
     shop.patch("Deployment", "frame-stuck", {"spec": {"progressDeadlineSeconds": 1, "template": nowhere}})
-    page = visit("member").page
+    page = visit("member", "problems").page
     card = page.locator(".problem", has_text="frame-stuck").filter(has_text="cannot be scheduled")
     expect(card.get_by_role("list", name="Consequences")).to_contain_text("the rollout is stuck")
     expect(card.locator("code").last).to_contain_text("orchestr8 roll")
@@ -130,8 +130,8 @@ def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_contain_text("g nNodes")
     keyboard.press("Escape")
     links = page.get_by_role("navigation").get_by_role("link")
-    expect(links).to_have_count(11)
-    expect(links.locator("svg")).to_have_count(11)
+    expect(links).to_have_count(12)
+    expect(links.locator("svg")).to_have_count(12)
     tab.go("timeline")
     expect(links.filter(has_text="Timeline")).to_have_attribute("aria-current", "page")
 

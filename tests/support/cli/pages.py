@@ -11,12 +11,12 @@ from orchestr8.cli.display import dashboard_pages
 from orchestr8.cli.main import main
 from orchestr8.client.resources import Catalogue, Resource
 
-CATALOGUE = Catalogue(
-    tuple(
-        Resource(each.group, each.version, each.plural, each.kind, each.namespaced, each.kind.lower(), each.short_names)
-        for each in kinds.KINDS
-    )
-)
+_BUILT_IN = [
+    Resource(each.group, each.version, each.plural, each.kind, each.namespaced, each.kind.lower(), each.short_names)
+    for each in kinds.KINDS
+]
+_APPLICATION = Resource("ops.orchestr8.io", "v1", "applications", "Application", True, "application", ("app", "apps"))
+CATALOGUE = Catalogue((*_BUILT_IN, _APPLICATION))
 
 
 def parsed(line: str) -> click.Context:

@@ -1,11 +1,10 @@
 // The form that makes an application follow a git branch (master/applications/following.py), and its releases.
 
-import { action, age, api, command, dialog, empty, failure, fill, h, notice, quote, status } from "../../lib/ui.js";
-import { logFigure } from "../crash_log.js";
+import { action, age, api, empty, failure, fill, h, notice, status } from "../../lib/ui.js";
 import { clearFieldErrors, showFieldErrors } from "../inputs.js";
+import { logButton, phaseTone } from "../operations.js";
 import { confirmEmptyClaims } from "./earlier_data.js";
 
-const TONES = { Running: "busy", Succeeded: "ok", Failed: "bad", Cancelled: "idle" };
 const PREVIEW_TONES = { Waiting: "idle", Ready: "ok", Failed: "bad" };
 const POLL_MS = 1_500;
 const ANY_PORT = 80; // stands in for the image's port, which is unknown until a commit has been built
@@ -78,10 +77,9 @@ export function webhookView({ webhook, publicUrl }) {
 export function releaseList({ namespace, application }) {
   const item = (release) => {
     const commit = release.commit.slice(0, 7);
-    const onclick = () => showLog(namespace, release);
-    const log = h("button", { type: "button", class: "quiet", "aria-label": `Log of ${commit}`, onclick }, "Log");
+    const log = logButton(namespace, release, commit);
     const when = h("span", { class: "muted" }, age(release.startedAt), " ago");
-    const result = status(TONES[release.phase], release.phase);
+    const result = status(phaseTone(release.phase), release.phase);
     return h("li", h("div", { class: "row" }, result, h("code", commit), h("span", release.subject), when, log));
   };
   const releases = application?.releases ?? [];
@@ -92,15 +90,13 @@ export function releaseList({ namespace, application }) {
 export function previewList({ application }) {
   const item = (preview) => {
     const { branch, phase, host, namespace, commit, message } = preview;
-    const onclick = () => showLog(namespace, preview);
-    const log = h("button", { type: "button", class: "quiet", "aria-label": `Log of ${branch}`, onclick }, "Log");
     const row = [
       status(PREVIEW_TONES[phase] ?? "busy", phase),
       h("bdi", branch),
       commit && h("code", commit.slice(0, 7)),
       host && h("a", { href: `https://${host}/`, target: "_blank", rel: "noreferrer" }, host),
       h("span", { class: "muted" }, `in ${namespace}`),
-      preview.hasCopy && phase !== "Waiting" && log,
+      preview.hasCopy && phase !== "Waiting" && logButton(namespace, preview, branch),
     ];
     return h("li", h("div", { class: "row" }, row), message && notice("bad", message));
   };
@@ -112,27 +108,4 @@ export function previewList({ application }) {
       excessBranches > 0 && notice("warn", `Matching branches over the limit, without a preview: ${excessBranches}.`),
     ]
   );
-}
-
-/** Shows the output of a release until the user closes it. The operation expires sooner than the source's record. */
-async function showLog(namespace, release) {
-  const body = h("div", { class: "stack" });
-  const follow = command(`orchestr8 rollout follow ${quote(release.operation)} -n ${quote(namespace)}`);
-  const figure = logFigure();
-  let isOpen = true;
-  dialog({ title: `Release of ${release.commit.slice(0, 7)}`, body: [body, follow], wide: true }).then(() => {
-    isOpen = false;
-  });
-  const address = `/apis/ops.orchestr8.io/v1/namespaces/${namespace}/operations/${release.operation}`;
-  for (; isOpen; await pause()) {
-    try {
-      const { phase, message, error, output = [] } = (await api.get(address)).status;
-      const log = output.length > 0 && figure.show("Log", output.map(([, , text]) => text).join("\n"));
-      fill(body, message && notice(TONES[phase] ?? "busy", message), error?.hint && h("p", `Next: ${error.hint}`), log);
-      if (phase !== "Running" && phase in TONES) return;
-    } catch (error) {
-      const expired = [release.message && h("p", release.message), empty("The log has expired.")];
-      return fill(body, error.status === 404 ? expired : failure(error));
-    }
-  }
 }

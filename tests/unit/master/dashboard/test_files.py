@@ -55,7 +55,7 @@ async def test_csp_forbids_inline_scripts_and_allows_inline_styles_only_in_the_t
 async def test_first_page_preloads_its_modules_and_is_small():
     m1, _ = masters()
     index = (STATIC_DIR / "index.html").read_text()
-    needed = imported(STATIC_DIR / "pages/problems.js", imported(STATIC_DIR / "main.js", set()))
+    needed = imported(STATIC_DIR / "pages/apps.js", imported(STATIC_DIR / "main.js", set()))
     assert set(re.findall(r'rel="modulepreload" href="(.*)"', index)) == needed - {"main.js"}
     names = ("", "style.css", "forms.css", "icon.svg", *needed)
     answers = [await m1.call("GET", f"/ui/{name}", who=None, accept_encoding="gzip") for name in names]

@@ -1,0 +1,28 @@
+// Renders the status of an Application (api/application.py), for the list and for its page.
+
+import { age, h, status } from "../../lib/ui.js";
+import { muted } from "../object_parts.js";
+
+export const APPLICATION = {
+  kind: "Application",
+  group: "ops.orchestr8.io",
+  version: "v1",
+  plural: "applications",
+  namespaced: true,
+};
+const TONES = { Healthy: "ok", Releasing: "busy", Degraded: "warn", Down: "bad", Stopped: "idle" };
+
+/** @param {ApiObject} application */
+export const healthOf = ({ status: { health = "Unknown" } = {} }) => ({
+  tone: TONES[health] ?? "unknown",
+  word: health,
+});
+
+/** @param {ApiObject} application */
+export function lastBackupOf({ status: { lastBackup = "", claims = [] } = {} }) {
+  if (lastBackup) return [age(lastBackup), " ago"];
+  return claims.length ? status("warn", "never") : muted("no volumes");
+}
+
+export const urlLink = (url) =>
+  /^https?:\/\//.test(url) ? h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url) : url;

@@ -1,0 +1,86 @@
+// The start page: the worst problems and the applications. With a namespace and a name, it shows one application.
+
+import { APPLICATION, healthOf, lastBackupOf, urlLink } from "../components/application/summary.js";
+import { imageTag, muted, nameColumns, scopeOption, stateColumn } from "../components/object_parts.js";
+import { groupByCause, problemList, problemsIn } from "../components/problem_list.js";
+import { rollBackRemedy } from "../components/rollback_remedy.js";
+import { failingFirst } from "../components/workload_state.js";
+import { action, command, fill, go, h, href, notice, path, status, table } from "../lib/ui.js";
+
+const MAX_CARDS = 3; // more would push the applications off the screen
+
+const workloadsLink = () => h("a", { href: href("workloads") }, "Workloads");
+
+/** @param {Page} page */
+export default async function (page) {
+  if (page.parts.length) return (await import("../components/application/detail.js")).default(page);
+  page.command(`orchestr8 get apps ${scopeOption(page.namespace)}`);
+  const need = { verb: "create", kind: "Deployment", namespace: page.namespace || "default" };
+  page.actions(action("Deploy", { need, run: () => go(href("deploy")), primary: true }));
+  return Promise.all([worstProblems(page), applicationList(page)]);
+}
+
+async function worstProblems(page) {
+  const box = h("section", { class: "stack", "aria-label": "Problems" });
+  const cards = problemList([], rollBackRemedy);
+  await page.problems(({ problems }) => {
+    const groups = groupByCause(problemsIn(page.namespace, problems));
+    const none = status("ok", page.namespace ? `No problems in ${page.namespace}` : "No problems");
+    const all = h("a", { href: href("problems") }, `Show all problems (${groups.length - MAX_CARDS} more)`);
+    cards.show(groups.slice(0, MAX_CARDS).flat());
+    fill(box, groups.length ? cards : h("p", none), groups.length > MAX_CARDS && h("p", all));
+  });
+  return box;
+}
+
+async function applicationList(page) {
+  const list = table({
+    label: "Applications",
+    columns: [
+      ...nameColumns(page.namespace),
+      { title: "URL", cell: urlCell },
+      { title: "Version", cell: (each) => (each.status?.version ? imageTag(each.status.version) : muted("none")) },
+      { ...stateColumn(healthOf), title: "Health" },
+      { title: "Last backup", cell: lastBackupOf, sort: (each) => each.status?.lastBackup ?? "" },
+    ],
+  });
+  const box = h("div");
+  const draw = (items, error) => {
+    list.show(failingFirst(items, healthOf));
+    fill(box, error ? unavailable(error) : items.length ? list : firstSteps(page.namespace));
+  };
+  await page.live(path(APPLICATION, page.namespace), draw, { optional: true });
+  return box;
+}
+
+function urlCell(application) {
+  const [main, ...others] = application.status?.urls ?? [];
+  return main ? [urlLink(main), others.length > 0 && muted(` and ${others.length} more`)] : muted("none");
+}
+
+function unavailable(error) {
+  const reasons = {
+    403: "You do not have permission to list applications.",
+    404: "Applications are listed once all masters have been upgraded.",
+  };
+  return notice("idle", reasons[error.status] ?? error.message, " See ", workloadsLink(), " instead.");
+}
+
+function firstSteps(namespace) {
+  const link = (text, tab) => h("a", { class: "button", href: href("deploy", { tab }) }, text);
+  return h(
+    "section",
+    { class: "card all-well" },
+    h("h2", namespace ? `No applications in ${namespace} yet` : "No applications yet"),
+    h(
+      "div",
+      { class: "row" },
+      link("Run an image", ""),
+      link("Paste a Compose file", "compose"),
+      link("Follow a git branch", "git"),
+    ),
+    h("p", "Or run this in a directory with a Dockerfile or a Compose file:"),
+    command(`orchestr8 deploy . --host shop.example.org${namespace && ` ${scopeOption(namespace)}`}`),
+    h("p", { class: "muted" }, "Objects from manifests and charts are under ", workloadsLink(), "."),
+  );
+}
