@@ -23,7 +23,7 @@ const LABEL = "orchestr8.io/database";
 const KINDS = ["Deployment", "Service", "PersistentVolumeClaim", "Secret", "NetworkPolicy"];
 const NO_TARGET = "Databases are not backed up, because the cluster has no backup target. To set one:";
 
-export const address = (...parts) => ["/orchestr8/v1/databases", ...parts.map(encodeURIComponent)].join("/");
+const address = (...parts) => ["/orchestr8/v1/databases", ...parts.map(encodeURIComponent)].join("/");
 const engineOf = ({ metadata }) => metadata.labels?.[`${LABEL}-engine`];
 const imageOf = ({ spec }) => spec.template.spec.containers.find(({ name }) => name === "database")?.image;
 const claimOf = (database) =>

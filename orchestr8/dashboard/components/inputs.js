@@ -47,7 +47,9 @@ export function clearFieldErrors(form) {
 /** Shows each cause of an API error below the input of that name. Returns false if one of them has no input. */
 export function showFieldErrors(form, error) {
   const causes = error.body?.details?.causes ?? [];
-  const inputs = causes.map(({ field = "" }) => form.elements.namedItem(field.split("[")[0]));
+  const inputs = causes.map(({ field = "" }) =>
+    form.elements.namedItem(field.replace(/^(application|project|database)\.|\[.*/gs, "")),
+  );
   if (!inputs.length || inputs.includes(null)) return false;
   for (const [index, input] of inputs.entries()) {
     input.ariaInvalid = "true";

@@ -1,10 +1,10 @@
 // The Databases page: lists, creates, upgrades and deletes the databases of `orchestr8 database`.
 
-import { address, databaseList } from "../components/database_list.js";
-import { confirmEmptyClaims } from "../components/deploy/earlier_data.js";
+import { databaseList } from "../components/database_list.js";
+import { ApplicationChange } from "../components/deploy/change.js";
 import { clearFieldErrors, fieldRow, select, showFieldErrors, textInput } from "../components/inputs.js";
 import { listOrReason } from "../components/object_parts.js";
-import { action, announce, api, dialog, field, h, path, quote } from "../lib/ui.js";
+import { action, announce, dialog, field, h, path, quote } from "../lib/ui.js";
 
 /** @param {Page} page */
 export default async function (page) {
@@ -33,23 +33,28 @@ async function create(page, engines) {
   const replicated = h("input", { type: "checkbox" });
   engine.onchange = () => inputs.version.setAttribute("placeholder", engines[engine.value].version);
   engine.dispatchEvent(new Event("change"));
+  const change = new ApplicationChange();
   const body = [
     fieldRow(field("Engine", engine), field("Version", inputs.version)),
     fieldRow(field("Name", inputs.name), field("Namespace", namespace)),
     field("Image", inputs.image, "Leave empty for the official image."),
     field("Size", inputs.size, "The volume grows by itself."),
     field("Keep the data on two nodes", replicated),
+    change.element,
   ];
   const run = async (form) => {
     const texts = Object.fromEntries(Object.entries(inputs).map(([key, each]) => [key, each.value.trim()]));
-    const request = { ...texts, engine: engine.value, storageClass: replicated.checked ? "replicated" : "" };
+    const database = {
+      ...texts,
+      namespace: namespace.value,
+      engine: engine.value,
+      storageClass: replicated.checked ? "replicated" : "",
+    };
     clearFieldErrors(form);
-    const plan = await api.post(`${address(namespace.value)}?dryRun=All`, request).catch((error) => {
+    await change.run(namespace.value, { application: { name: texts.name, image: "" }, database }).catch((error) => {
       throw showFieldErrors(form, error) ? new Error("Correct the marked fields.") : error;
     });
-    if (!(await confirmEmptyClaims(namespace.value, plan, new Set()))) throw new Error("Nothing was created.");
-    await api.post(address(namespace.value), request);
-    announce(`Database ${texts.name} was created.`);
+    announce(`Database ${texts.name} is ready.`);
   };
   await dialog({ title: "Create database", body, submit: "Create", run });
 }

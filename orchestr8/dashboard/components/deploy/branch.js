@@ -3,7 +3,7 @@
 import { action, age, api, empty, failure, fill, h, notice, status } from "../../lib/ui.js";
 import { clearFieldErrors, showFieldErrors } from "../inputs.js";
 import { logButton, phaseTone } from "../operations.js";
-import { confirmEmptyClaims } from "./earlier_data.js";
+import { createMissingNamespace, Release } from "./release.js";
 
 const PREVIEW_TONES = { Waiting: "idle", Ready: "ok", Failed: "bad" };
 const POLL_MS = 1_500;
@@ -23,8 +23,7 @@ export function branchForm(page, inputs) {
     clearFieldErrors(form);
     if (!form.reportValidity()) return;
     try {
-      const source = await follow(inputs);
-      if (!source) return;
+      const source = await follow(inputs, page.signal);
       const isFirst = !followed;
       followed = source;
       fill(progress);
@@ -42,18 +41,19 @@ export function branchForm(page, inputs) {
   return h("div", { class: "columns" }, form, panel);
 }
 
-/** Resolves to the source, or to nothing if the user has declined to start with an empty volume. */
-async function follow(inputs) {
+/** Resolves to the source. */
+async function follow(inputs, signal) {
   const namespace = inputs.namespace.value.trim();
-  const [application, branch] = [inputs.read(), inputs.readBranch()];
-  const standIn = { ...application, image: "unbuilt", port: application.port ?? ANY_PORT };
-  const plan = await api.post(`/orchestr8/v1/deploy-plan/${namespace}/image`, standIn);
-  if (!(await confirmEmptyClaims(namespace, plan, new Set()))) return;
-  for (const step of plan.steps.filter(({ action, object }) => action === "create" && object.kind === "Namespace"))
-    await api.post("/api/v1/namespaces", step.object);
+  const [{ application, releaseCommand }, branch] = [inputs.read(), inputs.readBranch()];
+  const unbuilt = { ...application, image: "unbuilt", port: application.port ?? ANY_PORT };
+  const standIn = new Release(namespace, { application: unbuilt }, signal);
+  await standIn.preview().then(createMissingNamespace, (error) => {
+    // The stand-in is one container, so it conflicts with a Compose project that the branch has already released.
+    if (error.status !== 409 || error.body?.reason === "EarlierData") throw error;
+  });
   return api.put(`/orchestr8/v1/app-releases/${namespace}/${encodeURIComponent(application.name)}`, {
     ...branch,
-    release: { application, releaseCommand: inputs.readReleaseCommand() },
+    release: { ...standIn.request, application, releaseCommand },
   });
 }
 

@@ -1,7 +1,7 @@
 // Changes an application that `deploy` made through a release, so that its probes, certificate and followers change too.
 
-import { api, fill, h, notice, path } from "../../lib/ui.js";
-import { Rollout } from "./rollout.js";
+import { action, api, fill, h, notice, path } from "../../lib/ui.js";
+import { Release } from "./release.js";
 import { failureDetails } from "./views.js";
 
 /** @param {ApiObject} workload */
@@ -21,14 +21,21 @@ export class ApplicationChange {
   /** Resolves once the application runs with `fields`, which are those of the Deploy form. */
   async release({ metadata: { namespace, name } }, fields) {
     const deployment = await api.latest(path("Deployment", namespace, name)); // its image may have changed meanwhile
+    return this.run(namespace, { application: { name, image: mainContainer(deployment).image, ...fields } });
+  }
+
+  async run(namespace, request) {
     const closed = new AbortController();
     this.element.closest("dialog")?.addEventListener("close", () => closed.abort());
+    const release = new Release(namespace, request, closed.signal);
+    const cancel = h("div", action("Cancel release", { run: () => release.cancel() }));
     const report = (text, tone = "busy") =>
-      fill(this.element, notice(tone, `${text}\nIt continues if you close this.`));
-    const application = { name, image: mainContainer(deployment).image, ...fields };
-    report("Starting the release");
+      fill(this.element, notice(tone, `${text}\nIt continues if you close this.`), release.operation && cancel);
     try {
-      return await new Rollout(namespace, closed.signal, report).release({ application });
+      // The preview marks invalid fields, and asks about earlier data without leaving a failed operation.
+      if (request.database) await release.preview();
+      report("Starting the release");
+      return await release.run(report);
     } catch (error) {
       fill(this.element, failureDetails(error));
       throw error;

@@ -1,5 +1,5 @@
 // The forms of the Deploy page. Each has its `fields`, its `namespace` input, and `read()`, which returns the
-// request for the server (dashboard/deploy/route.py). An input is named like its field in that request.
+// ReleaseRequest (applications/release_request.py). An input is named like its field in that request.
 
 import { api, field, h, may, path } from "../../lib/ui.js";
 import { fieldRow, select, suggestions, textArea, textInput } from "../inputs.js";
@@ -21,7 +21,7 @@ export async function gitForm(page) {
   const url = textInput({ required: true, placeholder: "https://git.example.org/shop.git" });
   const [branch, directory, secret, dockerfile] = [textInput(), textInput(), textInput(), textInput()];
   const previews = textInput({ placeholder: "feature/*" });
-  const target = textInput();
+  const [target, composeFile, service] = [textInput(), textInput(), textInput({ placeholder: "automatic" })];
   const args = textArea({ name: "build.args", rows: 2, placeholder: "NAME=value" });
   const secrets = textArea({ name: "build.secrets", rows: 2, placeholder: "id=npmrc,secret=tokens,key=npmrc" });
   const fields = [
@@ -30,6 +30,10 @@ export async function gitForm(page) {
     fieldRow(
       field("Git credentials", secret, "For a private repository, the name of a Secret with username and password."),
       field("Dockerfile", dockerfile, "Optional, relative to the directory."),
+    ),
+    fieldRow(
+      field("Compose file", composeFile, "Optional. A file with a standard name is found automatically."),
+      field("Service", service, "The Compose service behind the host name."),
     ),
     field("Build stage", target, "Optional. The default is the Dockerfile's last stage."),
     field("Build arguments", args, "One NAME=value per line. They can be read from the image."),
@@ -47,6 +51,10 @@ export async function gitForm(page) {
         target: given(target),
         args: parsed(args, parseVariables),
         secrets: parsed(secrets, parseBuildSecrets),
+      },
+      compose: (given(composeFile) || given(service)) && {
+        files: [given(composeFile)].filter(Boolean),
+        service: trimmed(service),
       },
       previews: given(previews),
     }),
@@ -97,10 +105,9 @@ async function containerForm(page, origin, originFields, readImage) {
       ),
       namespaces,
     ],
-    readReleaseCommand: () => trimmed(releaseCommand) || null,
     read() {
       const volume = { path: trimmed(mount), size: trimmed(size), storageClass: trimmed(storageClass) };
-      return {
+      const application = {
         ...read(),
         image: readImage(),
         env: parseVariables(env),
@@ -111,6 +118,7 @@ async function containerForm(page, origin, originFields, readImage) {
         healthPath: trimmed(healthPath),
         replicas: replicas.value ? replicas.valueAsNumber : null,
       };
+      return { application, releaseCommand: trimmed(releaseCommand) || null };
     },
   };
 }
@@ -127,7 +135,7 @@ async function storageClassInput({ signal }) {
 /** @param {Page} page */
 export function composeForm(page) {
   const { name, namespace, port, host, namespaces, read } = commonInputs(page);
-  const hint = "For builds, bind mounts and other files, use orchestr8 deploy.";
+  const hint = "For builds, bind mounts and other files, use the Git tab or orchestr8 deploy.";
   const editor = yamlField("Compose file", { rows: 12, required: true, placeholder: COMPOSE_EXAMPLE }, hint);
   const variables = textArea({ rows: 2, placeholder: "NAME=value" });
   const service = textInput({ placeholder: "automatic" });
@@ -143,7 +151,15 @@ export function composeForm(page) {
       fieldRow(field("Service", service, "The service behind the host name."), field("Port", port, "Its HTTP port.")),
       namespaces,
     ],
-    read: () => ({ ...read(), text: editor.textarea.value, variables: variables.value, service: trimmed(service) }),
+    read: () => ({
+      application: { ...read(), name: dnsName(name.value), image: "" },
+      project: {
+        name: trimmed(name),
+        text: editor.textarea.value,
+        variables: variables.value,
+        service: trimmed(service),
+      },
+    }),
   };
 }
 

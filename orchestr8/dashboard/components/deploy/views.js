@@ -1,6 +1,6 @@
 // Renders a deployment plan, and the result of a deployment.
 
-import { command, h, notice, objectLink, status } from "../../lib/ui.js";
+import { command, h, notice, status } from "../../lib/ui.js";
 import { logFigure } from "../crash_log.js";
 import { diffView } from "../diff.js";
 import { yamlView } from "../yaml.js";
@@ -11,7 +11,6 @@ const ACTIONS = {
   recreate: { tone: "warn", word: "Run again" },
   delete: { tone: "bad", word: "Delete" },
   keep: { tone: "idle", word: "Unchanged" },
-  external: { tone: "idle", word: "External" },
 };
 
 export const changesExisting = ({ action }) => ["update", "recreate", "delete"].includes(action);
@@ -45,11 +44,6 @@ export const failureDetails = ({ log = [], hint = "" }) => [
   log.length > 0 && logFigure().show("Last log lines", log.join("\n")),
   hint && (hint.startsWith("orchestr8 ") ? command(hint) : h("p", hint)),
 ];
-
-export function workloadLinks(workloads) {
-  const link = ({ kind, metadata: { namespace, name } }) => objectLink(kind, namespace, name, `${kind} ${name}`);
-  return h("div", { class: "row" }, workloads.map(link));
-}
 
 /** Returns the URL, and the steps that the user must take before a browser can open it. */
 export function siteView(namespace, host, { url, addresses, addressAdvice, issuer, dns01, ca, caHosts, problems }) {
