@@ -11,6 +11,8 @@ const POLL_MS = 1_500;
 
 export const phaseTone = (phase) => TONES[phase] ?? "busy";
 
+export const readOperation = (namespace, name) => api.get(`${listPath(namespace)}/${encodeURIComponent(name)}`);
+
 const listPath = (namespace) =>
   `/apis/${GROUP}/v1/${namespace ? `namespaces/${encodeURIComponent(namespace)}/` : ""}operations`;
 const startOf = (operation) => operation.status?.startedAt ?? operation.metadata.creationTimestamp;
@@ -71,10 +73,9 @@ async function showLog(namespace, release, name) {
   dialog({ title: `Log of ${name}`, body: [body, follow], wide: true }).then(() => {
     isOpen = false;
   });
-  const address = `${listPath(namespace)}/${encodeURIComponent(release.operation)}`;
   for (; isOpen; await new Promise((resolve) => setTimeout(resolve, POLL_MS))) {
     try {
-      const { phase, message, error, output = [] } = (await api.get(address)).status;
+      const { phase, message, error, output = [] } = (await readOperation(namespace, release.operation)).status;
       const log = output.length > 0 && figure.show("Log", output.map(([, , text]) => text).join("\n"));
       fill(body, message && notice(phaseTone(phase), message), error?.hint && h("p", `Next: ${error.hint}`), log);
       if (FINISHED.includes(phase)) return;

@@ -51,10 +51,12 @@ async function create(page, engines) {
       storageClass: replicated.checked ? "replicated" : "",
     };
     clearFieldErrors(form);
-    await change.run(namespace.value, { application: { name: texts.name, image: "" }, database }).catch((error) => {
-      throw showFieldErrors(form, error) ? new Error("Correct the marked fields.") : error;
-    });
-    announce(`Database ${texts.name} is ready.`);
+    const { warnings } = await change
+      .run(namespace.value, { application: { name: texts.name, image: "" }, database })
+      .catch((error) => {
+        throw showFieldErrors(form, error) ? new Error("Correct the marked fields.") : error;
+      });
+    announce([`Database ${texts.name} is ready.`, ...warnings].join("\n"), warnings.length ? "warn" : "ok");
   };
   await dialog({ title: "Create database", body, submit: "Create", run });
 }

@@ -92,7 +92,7 @@ class DeployForm {
     } catch (error) {
       if (signal.aborted) return;
       if (showFieldErrors(this.form, error)) this.reset();
-      else this.show("Preview", h("div", { role: "alert" }, failure(error)));
+      else this.show("Preview", h("div", { role: "alert" }, failure(error)), failureDetails(error));
     }
   }
 

@@ -42,8 +42,11 @@ import { variableList } from "../workload_variables.js";
 import { volumesView } from "../workload_volumes.js";
 import { domainsTab } from "./domains.js";
 import { LiveApplication, referenceOf } from "./live.js";
-import { releaseLine, releasesTab, rollBackApplicationButton } from "./releases.js";
+import { releaseLine, releasesTab } from "./releases.js";
+import { rollBackApplicationButton } from "./rollback.js";
 import { APPLICATION, healthOf, lastBackupOf, urlLink } from "./summary.js";
+
+const PROJECT = "compose.orchestr8.io/project";
 
 /** @param {Page} page */
 export default async function (page) {
@@ -168,12 +171,15 @@ function logsTab(app, page) {
   let reading = new AbortController();
   return app.view(references, () => {
     if (!references().length) return empty("There are no workloads yet. For the log of a build, see Releases.");
-    const [choice, box] = [select(references().map((each) => [each, each])), h("div")];
+    const project = app.workloads[0]?.metadata.labels?.[PROJECT];
+    const options = references().map((each) => [each, each]);
+    const [choice, box] = [select(project ? [["", "All services"], ...options] : options), h("div")];
     const show = () => {
       reading.abort();
       reading = new AbortController();
       const signal = AbortSignal.any([page.signal, reading.signal]);
-      fill(box, logView({ namespace: app.metadata.namespace, workload: choice.value, signal }));
+      const pods = choice.value ? { workload: choice.value } : { selector: `${PROJECT}=${project}` };
+      fill(box, logView({ namespace: app.metadata.namespace, ...pods, signal }));
     };
     choice.onchange = show;
     show();

@@ -45,6 +45,13 @@ export class LiveApplication {
     return this.find(this.status.workloads ?? []);
   }
 
+  /** Workers made with --from are left out, because they take their version from the main workload. */
+  get versionedWorkloads() {
+    return this.workloads.filter(
+      ({ kind, metadata }) => ROLLING_KINDS.includes(kind) && !metadata.labels?.["orchestr8.io/follows"],
+    );
+  }
+
   get databases() {
     return this.find((this.status.databases ?? []).map((name) => `deployment/${name}`));
   }

@@ -2,7 +2,8 @@
 
 import { action, age, api, empty, failure, fill, h, notice, status } from "../../lib/ui.js";
 import { clearFieldErrors, showFieldErrors } from "../inputs.js";
-import { logButton, phaseTone } from "../operations.js";
+import { logButton, phaseTone, readOperation } from "../operations.js";
+import { askAboutEarlierData } from "./earlier_data.js";
 import { createMissingNamespace, Release } from "./release.js";
 
 const PREVIEW_TONES = { Waiting: "idle", Ready: "ok", Failed: "bad" };
@@ -23,9 +24,10 @@ export function branchForm(page, inputs) {
     clearFieldErrors(form);
     if (!form.reportValidity()) return;
     try {
-      const source = await follow(inputs, page.signal);
+      const wanted = await prepare(inputs, page.signal);
+      const source = await follow(wanted);
       const isFirst = !followed;
-      followed = source;
+      followed = wanted;
       fill(progress);
       show(`${source.name} follows ${source.spec.branch || "the default branch"}`, webhookView(source), progress);
       if (isFirst) watch(page.signal, () => followed, progress);
@@ -41,8 +43,11 @@ export function branchForm(page, inputs) {
   return h("div", { class: "columns" }, form, panel);
 }
 
-/** Resolves to the source. */
-async function follow(inputs, signal) {
+const follow = ({ namespace, name, request }) =>
+  api.put(`/orchestr8/v1/app-releases/${namespace}/${encodeURIComponent(name)}`, request);
+
+/** Checks the form, creates a missing namespace, and resolves to the argument of `follow`. */
+async function prepare(inputs, signal) {
   const namespace = inputs.namespace.value.trim();
   const [{ application, releaseCommand }, branch] = [inputs.read(), inputs.readBranch()];
   const unbuilt = { ...application, image: "unbuilt", port: application.port ?? ANY_PORT };
@@ -51,10 +56,8 @@ async function follow(inputs, signal) {
     // The stand-in is one container, so it conflicts with a Compose project that the branch has already released.
     if (error.status !== 409 || error.body?.reason === "EarlierData") throw error;
   });
-  return api.put(`/orchestr8/v1/app-releases/${namespace}/${encodeURIComponent(application.name)}`, {
-    ...branch,
-    release: { ...standIn.request, application, releaseCommand },
-  });
+  const release = { ...standIn.request, application, releaseCommand };
+  return { namespace, name: application.name, request: { ...branch, release } };
 }
 
 async function watch(signal, wanted, element) {
@@ -65,6 +68,12 @@ async function watch(signal, wanted, element) {
     if (!source || JSON.stringify(source) === shown) continue;
     shown = JSON.stringify(source);
     fill(element, source.status.error && notice("bad", source.status.error), releaseList(source));
+    // The volumes of a Compose file are unknown until the leader has read the commit.
+    const [newest] = source.application?.releases ?? [];
+    if (newest?.phase !== "Failed") continue;
+    const refusal = (await readOperation(namespace, newest.operation).catch(() => null))?.status.error;
+    const run = async () => (await askAboutEarlierData(wanted().request.release, refusal)) && follow(wanted());
+    if (refusal?.reason === "EarlierData") element.append(action("Choose the data", { run, primary: true }));
   }
 }
 

@@ -7,7 +7,7 @@ import { select } from "../inputs.js";
 export async function askAboutEarlierData(request, refusal) {
   if (refusal?.reason !== "EarlierData") return false;
   const choice = select([
-    ["restore", "Restore the data"],
+    ["restore", "Restore the data that is listed first"],
     ["ignore", "Start without this data"],
   ]);
   const body = [notice("warn", refusal.message), field("Earlier data", choice)];

@@ -42,6 +42,7 @@ export class Release {
       try {
         return await send();
       } catch (error) {
+        error.hint ??= error.body?.details?.causes?.find(({ field }) => field === "hint")?.message;
         if (!(await askAboutEarlierData(this.request, error.body))) throw error;
       }
     }
