@@ -93,6 +93,10 @@ class _Release:
     async def _snapshot(self) -> None:
         """Take the restore point before a migration. Without one, the change of an image takes it."""
         session, state = self._session, self._state
+        for each in (await self._plan()).shared if state.restored else ():  # the restore point must have this data
+            if each["kind"] == CLAIM and (data := state.restored.get(each["metadata"]["name"])):
+                await create_with_data(session, each, data)
+                session.start_timeout()
         if state.stops_pods:
             await self._run.write(stops_target=state.was_available, main_workload=state.main)
             await session.change("Deployment", state.main, lambda live: live | {"spec": live["spec"] | {"replicas": 0}})
@@ -112,10 +116,6 @@ class _Release:
         """Create what the workloads share. If there is a release command, start what it needs, and then itself."""
         session, plan = self._session, await self._plan()
         await remove_objects(session, plan.stopped)
-        for claim in (each for each in plan.shared if each["kind"] == CLAIM):
-            if (data := self._state.restored.get(claim["metadata"]["name"])) is not None:
-                await create_with_data(session, claim, data)
-                session.start_timeout()
         if plan.shared:
             await self._writer.write(lambda plan: plan.shared)
         if self._state.runs_command:

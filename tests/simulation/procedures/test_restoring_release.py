@@ -17,7 +17,7 @@ from orchestr8.master.operations import requested
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
 
 IMAGE = "registry.test/db:1"
-DEPLOY = f"deploy --image {IMAGE} --volume /data:32Mi --storage-class local"
+DEPLOY = f"deploy --image {IMAGE} --volume /data:512Mi --storage-class disk"
 RESTORING = f"{DEPLOY} --deleted-data restore"
 
 
@@ -102,6 +102,14 @@ async def test_request_to_restore_does_not_start_empty_while_the_trash_is_unread
             await cluster.wait_for("the release runs", lambda: running(cluster, RELEASE))
             await worker.start()
         assert not cluster.view.list(PersistentVolume)
+
+
+async def test_restored_data_gets_a_restore_point_before_its_migration(tmp_path, autojump_clock):
+    async with deployed(tmp_path) as cluster:
+        await lose_claim(cluster, "trash")
+        await cluster.run(f"{RESTORING} --release-command 'echo migrated >> /data/starts'")
+        assert "migrated" in cluster.storage.read("db-data")
+        assert set(cluster.storage.last_restore_point("db-data")) == {"start"}
 
 
 async def test_editor_gets_data_from_the_trash_but_not_from_a_backup(tmp_path, autojump_clock):
