@@ -95,7 +95,7 @@ AREAS = {
         "install/test_sources.py",
     ),
     "compose": Area(
-        "compose cli/from_docker cli/verbs/compose.py",
+        "compose cli/from_docker cli/objects/compose_release.py cli/verbs/compose.py",
         "integration/compose integration/cli/from_docker kubernetes/test_compose.py "
         "simulation/procedures/test_compose.py cluster/test_compose.py cluster/data/test_from_docker.py",
     ),

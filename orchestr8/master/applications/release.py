@@ -166,7 +166,8 @@ class _Release:
             await self._waiter.wait_for_dependencies(each)
             await remove_objects(self._session, each.replaces)
             if each.key not in self._state.restarted:
-                await rollout.retry_failed_pods(self._session, each.key)
+                if self._session.request.up is None:  # `up` would take the new pod's first moment for a success
+                    await rollout.retry_failed_pods(self._session, each.key)
             elif each.key[0] == "Job":  # it may be a migration
                 await rollout.wait_for_databases(self._session)
             await self._writer.write(partial(_objects_of, each.key))

@@ -80,7 +80,7 @@ class WorkloadWaiter:
             if isinstance(workload, Job):
                 await self._check_job(workload, pods)
             if _has_reached(workload, pods, condition, container) and (
-                container or key not in self._restarted or self._is_stable(pods)
+                container or self._is_stable([each for each in pods if self._is_new(key, each)])
             ):
                 return workload
             refusal = _refusal(session.view, workload)
@@ -106,11 +106,16 @@ class WorkloadWaiter:
                 await self._session.print_log(log, f"Last log lines of {log.pod}:", EXCERPT_LINES)
             raise OperationFailed(f"job {job.metadata.name} has failed: {cause}")
 
+    def _is_new(self, key: ObjectKey, pod: Pod) -> bool:
+        """An unchanged service also gets a new pod if the release retries a failed one."""
+        created, began = pod.metadata.creation_timestamp, self._session.run.operation.obj.metadata.creation_timestamp
+        return key in self._restarted or bool(key in self._planned and created and began and created >= began)
+
     def _new_pods(self) -> Iterator[tuple[ObjectKey, Pod]]:
         view = self._session.view
-        for key in self._restarted:
+        for key in self._planned:
             if (workload := find_workload(view, self._session.namespace, key)) is not None:
-                yield from ((key, pod) for pod in newest_pods(view, workload))
+                yield from ((key, pod) for pod in newest_pods(view, workload) if self._is_new(key, pod))
 
     def _observe_starts(self) -> set[ObjectKey]:
         """Note when each container was first seen running. Return the workloads that are in their first attempt."""
@@ -144,7 +149,7 @@ class WorkloadWaiter:
     def _is_unhealthy(self, key: ObjectKey, pod: Pod) -> bool:
         """Return whether a new container has failed its health check for as long as Docker allows."""
         return (
-            key in self._restarted
+            self._is_new(key, pod)
             and not self._tolerates_crashes
             and any(
                 self._running_seconds(pod, each) >= self._planned[key].unhealthy_seconds.get(each.name, math.inf)

@@ -109,7 +109,8 @@ async def test_a_deployed_service_must_keep_running_or_succeed(tmp_path, autojum
         for name, keys in (("recovers", {}), ("recovers-checked", checked)):
             await cluster.run(deploy(name, "exit 3", SERVER, **keys))
             assert [each.status.container_statuses[0].restart_count for each in cluster.pods("web", name)] == [1]
-        assert "code 3" in await cluster.fail(deploy("late", "sleep 2; exit 3"))
+        for _ in range(2):  # the second release changes nothing, but retries the pod
+            assert "code 3" in await cluster.fail(deploy("late", "sleep 2; exit 3"))
         assert "code 3" in await cluster.fail(deploy("checked", "exit 3", **checked))
         timed_out = await cluster.fail(f"{deploy('hurried', 'exit 3')} --timeout 8s", exit_code=7)
         assert "code 3" in timed_out.partition("error:")[2]
