@@ -24,7 +24,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
 from orchestr8.rpc.methods.volumes import ChangeSummary, CloneRequest, SnapshotInfo, SnapshotReference, SnapshotRequest
 from orchestr8.util.clock import Clock
-from orchestr8.worker.agent.host.volumes.base import FreeSpace, FrozenFiles
+from orchestr8.worker.agent.host.volumes.base import FreeSpace, FrozenFiles, VolumeFailed
 from tests.fakes.volumes import FakeVolumes, NoDisks
 from tests.simulation.cluster.queries import view_of
 from tests.simulation.cluster.world import World
@@ -48,6 +48,8 @@ class _Snapshots(NoDisks):
 
     async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
         await trio.sleep(0.1)
+        if request.volume not in self._volumes.data:
+            raise VolumeFailed(f"persistentvolume {request.volume} is not on this node")
         info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=self._clock.now())
         return self.taken.setdefault((request.volume, request.id), (info, self._volumes.data[request.volume]))[0]
 
