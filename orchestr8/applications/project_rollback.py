@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
+from orchestr8.api.well_known import REVISION_HISTORY
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY, Document, Revision
 from orchestr8.errors import Conflict, NotFound
 
@@ -44,7 +45,7 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
         previous = (each for each in earlier if _stamp(each.metadata) == _stamp(earlier[0].metadata))
         if target := next((each for each in previous if each.number not in never_served), None):
             plan.targets[key] = target
-        elif not earlier and 1 in revisions:
+        elif not earlier and any(_is_first(each) and _stamp(each.metadata) == last for each in revisions.values()):
             plan.added.append(key)
         else:
             reason = "never served" if earlier else "is no longer known"
@@ -54,6 +55,12 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
             f"the last release of app/{name} only created services, which have no earlier revision. {_ALONE}"
         )
     return plan
+
+
+def _is_first(revision: Revision) -> bool:
+    """A revision gets a new number whenever it is restored."""
+    earlier_numbers = (revision.metadata.get("annotations") or {}).get(REVISION_HISTORY, "").split(",")
+    return revision.number == 1 or "1" in earlier_numbers
 
 
 def _stamp(metadata: Document) -> tuple[str, str]:

@@ -65,7 +65,7 @@ def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path:
         old.wait_for("get service kubernetes")
         text = old.refusal()
         assert old.address in text and "orchestr8 upgrade FILE" in text
-        assert "deployment.apps/web created" in old.cli.ok(f"{DEPLOY} --dry-run")
+        assert old.cli(f"{DEPLOY} --dry-run").exit_code == UNREACHABLE  # a master plans it
 
         token = old.cli.ok(f"master add m2 {new.address} --quiet").strip()
         (new.directory / "master.toml").touch()

@@ -45,6 +45,7 @@ async def test_services_of_a_release_are_rolled_back_together(tmp_path, autojump
         for expected in ("cache:2 mail:1 web:1", "cache:1 mail:1 web:1"):
             await cluster.run("rollout undo app/shop -n shop --wait")
             assert running() == expected
+        assert "no earlier revision" in await cluster.fail("rollout undo app/shop -n shop", 3)
 
         await deploy(cache=4, mail=1, web=4)
         refusal = await cluster.fail("rollback app/shop -n shop --with-data --yes", 4)
