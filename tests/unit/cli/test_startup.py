@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from orchestr8.api import kinds
+from orchestr8.api.apply import server_side
 from orchestr8.api.apply.layout import layout_of
-from orchestr8.client import server_side
 
 HEAVY = [
     "email",
