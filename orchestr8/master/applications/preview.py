@@ -22,6 +22,7 @@ from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import NotFound
 from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.formats.manifests import to_yaml
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -31,7 +32,6 @@ from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request
 from orchestr8.master.applications.site import ReleaseSites, enable_ingress
 from orchestr8.master.applications.validation import check_release
-from orchestr8.master.dashboard.edit import to_yaml
 
 
 class _ComposeForm(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):

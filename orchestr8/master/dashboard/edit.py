@@ -6,19 +6,15 @@ POST /orchestr8/v1/edit[?dryRun=All]             an ``Edit`` -> {before, after, 
 
 from __future__ import annotations
 
-import base64
-from contextlib import suppress
 from functools import partial
-from typing import Any
 
 import msgspec
 
 from orchestr8.errors import BadRequest, Conflict, NotFound
-from orchestr8.manifests import manifest_text, yaml_values
+from orchestr8.manifests import manifest_text
 from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
-from orchestr8.master.apiserver.formats.manifests import read_manifests
+from orchestr8.master.apiserver.formats.manifests import read_manifests, to_yaml
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.object_client import Document, ObjectClient, RequestRejected
 from orchestr8.master.apiserver.own_routes import Call
@@ -109,23 +105,3 @@ async def _parse_single_object(text: str) -> manifest_text.Manifest:
     if not isinstance(manifests[0].document["metadata"].get("annotations") or {}, dict):
         raise BadRequest("metadata.annotations: must be a map of strings")
     return manifests[0]
-
-
-async def to_yaml(document: Document, *, whole: bool = False) -> str:
-    if whole:
-        shown = {**document, "metadata": {k: v for k, v in document["metadata"].items() if k != "managedFields"}}
-    else:
-        shown = _with_string_data(authored_part(document))
-    return await run_in_thread_if_large(len(msgspec.json.encode(shown)), partial(yaml_values.dump, shown))
-
-
-def _with_string_data(document: Document) -> Document:
-    """Return a Secret with its text values moved to ``stringData``. Return any other object unchanged."""
-    if (document.get("apiVersion"), document.get("kind")) != ("v1", "Secret"):
-        return document
-    texts: dict[str, Any] = {}
-    for key, value in (document.get("data") or {}).items():
-        with suppress(UnicodeDecodeError):
-            texts[key] = base64.b64decode(value).decode()
-    binary = {key: value for key, value in (document.get("data") or {}).items() if key not in texts}
-    return {name: item for name, item in {**document, "data": binary, "stringData": texts}.items() if item != {}}

@@ -17,8 +17,10 @@ from orchestr8.release.versions import DIRECTORY
 from orchestr8.version import VERSION
 
 # If the master outgrows this, defer the new code or raise the limit. A module costs about 30 KB.
-STARTUP_MODULES_MAX = 930
+STARTUP_MODULES_MAX = 940
 FIRST_USE_MODULES_MAX = 90  # about a tenth of the election timeout
+# These hold the planners, and are reached only through async functions, which load them in a thread.
+LOADED_IN_THREAD = {f"orchestr8.master.applications.{name}" for name in ("preview", "release")}
 START = """
 import gc, importlib, inspect, os, sys, orchestr8.__main__
 from orchestr8.cli.verbs import daemons
@@ -31,7 +33,7 @@ for name in deferred_modules():
     if not os.fork():
         before = set(sys.modules)
         importlib.import_module(name)
-        print(sum(each.startswith("orchestr8.") for each in sys.modules.keys() - before), flush=True)
+        print(name, sum(each.startswith("orchestr8.") for each in sys.modules.keys() - before), flush=True)
         os._exit(0)
     assert os.wait()[1] == 0, name
 """
@@ -60,7 +62,9 @@ def test_master_starts_without_the_deferred_modules() -> None:
 
 @pytest.mark.slow
 def test_any_module_can_be_used_first_and_loads_a_bounded_amount_of_code() -> None:
-    assert max(map(int, run_after_start(LOAD_EACH_FIRST))) <= FIRST_USE_MODULES_MAX
+    words = run_after_start(LOAD_EACH_FIRST)
+    for name, count in zip(words[::2], words[1::2], strict=True):
+        assert int(count) <= FIRST_USE_MODULES_MAX * (2 if name in LOADED_IN_THREAD else 1), name
 
 
 @pytest.mark.slow
