@@ -150,6 +150,7 @@ ON_DEMAND = (
     "master.notifications.responses",
     "master.notifications.webhooks",
     "master.operations.route",
+    "master.sources.followed",
     "master.sources.git",
     "master.sources.rendering",
     "master.sources.route",

@@ -27,7 +27,6 @@ from orchestr8.applications.objects import Document
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, ServiceBuild
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
 from orchestr8.errors import Unavailable
-from orchestr8.master.apiserver.admission.host_names import find_host_owner
 from orchestr8.master.applications.build import reuse_image
 from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
@@ -41,6 +40,7 @@ from orchestr8.master.sources.followed import (
     served_hosts,
 )
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
+from orchestr8.master.sources.pushed_hosts import check_pushed_hosts
 from orchestr8.master.sources.reader import guard_for
 from orchestr8.master.sources.record import SourceFailure, application_remedy
 from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
@@ -122,11 +122,8 @@ async def _prepare_project(
         is_new=not existing,
     )
     project = await load_commit_project(directory, checkout.commit, inputs)
-    for host in (each for each in project.hosts if each not in hosts and not is_copy):
-        # The requester may be allowed to share any namespace's host name, but has not chosen this one.
-        if (held := find_host_owner(session.view, host)) and held.owner != namespace and not held.lists(namespace):
-            cause = f"x-orchestr8 names {host}, but {held.host} belongs to namespace {held.owner}"
-            raise OperationFailed(cause, f"remove the name, or deploy the URL with --host {host}")
+    if not is_copy:
+        check_pushed_hosts(session.view, namespace, (each for each in project.hosts if each not in hosts))
     session.warn(*project.warnings)
     builds = {}
     for service, each in project.builds.items():

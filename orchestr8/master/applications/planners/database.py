@@ -14,7 +14,7 @@ from orchestr8.master.applications.planners.base import PlanInputs, Planner
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState
-from orchestr8.master.clones.record import find_production
+from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.volume_rules.backup_target import read_target
 
@@ -35,6 +35,8 @@ async def with_databases(api: RequesterApi, plan: ReleasePlan, inputs: PlanInput
     """Return the plan with the databases before its other workloads. Raises Conflict and Invalid."""
     for each in reversed(inputs.databases):
         databases.check_request(request := replace(each, namespace=api.namespace))
+        if inputs.project and find_copy(api.view, api.namespace):
+            request = replace(request, storage_class="")  # the clone has replaced a class that is not on a node's disk
         live = await api.find_each(object_names(request, await api.find("Deployment", request.name)))
         objects = database_objects(request, live, inputs.secret(request.name)[:_PASSWORD_BYTES].hex())
         *others, deployment = (

@@ -43,6 +43,7 @@ from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.sources.pushed_hosts import check_pushed_hosts, rerouted_hosts
 
 _KINDS = (*WORKLOAD_KINDS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
 _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
@@ -66,6 +67,8 @@ class ProjectPlanner(Planner):
         self.where = conversion.where
         if conversion.routes is not None:
             self._live |= await _list_labelled(api, _ROUTE_KINDS, f"{ROUTE_LABEL}={object_name(source.name)}")
+        if session is not None and session.checkout is not None:
+            check_pushed_hosts(api.view, api.namespace, rerouted_hosts(conversion.route_objects, self._live))
         self.inputs = replace(self.inputs, outdated_imports=conversion.outdated_imports, project=ReleasePlan())
         if session is not None and up.only_pull:
             await (await ProjectImages.read(session, source.name, conversion.objects)).pull(
