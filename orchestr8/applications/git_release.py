@@ -138,7 +138,10 @@ def check_project_options(app: DeployOptions, build: GitBuild) -> None:
         "--health-path": app.health_path,
     }
     for flag in filter(options.get, options):
-        raise BadRequest(f"{flag} does not apply to a Compose file: set it in that file, and deploy the URL without it")
+        raise BadRequest(
+            f"{flag} does not apply to a Compose file: set it in that file. If a failed first release has kept the "
+            f"option, discard it with `orchestr8 source remove {app.name} -n {app.namespace}`"
+        )
     kept = {"--dockerfile": build.dockerfile, "--target": build.target, "--build-arg": build.args}
     for flag in filter(kept.get, kept):
         raise BadRequest(f"{flag} does not apply to a Compose file: set it in that file, and pass {flag} ''")

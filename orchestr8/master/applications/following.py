@@ -32,6 +32,7 @@ from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.sources import record
 from orchestr8.master.sources.followed import (
     check_same_kind,
+    is_deployed,
     is_project,
 )
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
@@ -62,7 +63,7 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
         of_project = is_project(view, app.namespace, app.name)
         if followed is not None:
             earlier = reveal(view, followed.options, FollowRequest)
-            options = _with_earlier(request, earlier, followed)
+            options = _with_earlier(view, request, earlier, followed)
             _check_same_dockerfile(view, request, options, earlier)
             if of_project:
                 kept = with_project_options(options.release, earlier.release, request.release)
@@ -109,7 +110,9 @@ def _is_same_directory(location: GitLocation, spec: SourceSpec) -> bool:
     return repository_name(location.url, path) == repository_name(spec.url, spec.path)
 
 
-def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: FollowedApplication) -> FollowRequest:
+def _with_earlier(
+    view: View, request: FollowRequest, earlier: FollowRequest, followed: FollowedApplication
+) -> FollowRequest:
     """Keep omitted settings. Another repository gets none of them, because they include credentials."""
     if request.location.url != earlier.location.url:
         return request
@@ -118,7 +121,9 @@ def _with_earlier(request: FollowRequest, earlier: FollowRequest, followed: Foll
     has_failed = any(
         each.phase == FAILED and each.generation >= followed.options_generation for each in followed.releases
     )
-    is_pending = followed.has_new_options and not has_failed  # after a failure, an option may have been the cause
+    # After a failure, an option may have been the cause. Without workloads, however, nothing else has the options.
+    app = request.release.application
+    is_pending = followed.has_new_options and not (has_failed and is_deployed(view, app.namespace, app.name))
     kept = None if request.build.dockerfile else earlier.compose
     compose = with_earlier_values(request.compose or ComposeOptions(), kept or ComposeOptions())
     return replace(

@@ -127,7 +127,12 @@ async def test_options_last_until_a_release_succeeds_and_build_options_for_good(
     await shop.deploy(env={"Y": "2"})
     await shop.finish(FAILED)
     await shop.push()
-    assert shop.requested()[0].env == {"Y": "2"}
+    assert shop.requested()[0].env == {"X": "1", "Y": "2"}, "nothing is deployed yet"
+    await shop.finish(SUCCEEDED)
+    await shop.deploy(env={"X": "bad"})
+    await shop.finish(FAILED)
+    await shop.deploy(env={"Y": "3"})
+    assert shop.requested()[0].env == {"Y": "3"}
     await shop.finish(SUCCEEDED)
     await shop.push()
     application, checkout = shop.requested()
