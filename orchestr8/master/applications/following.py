@@ -8,8 +8,6 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.application import ComposeOptions
-from orchestr8.api.encoding import codec
-from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import FAILED
 from orchestr8.applications.git_release import (
     FollowRequest,
@@ -20,8 +18,7 @@ from orchestr8.applications.git_release import (
     with_earlier_values,
     with_project_options,
 )
-from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.applications.objects import ApplicationOrigin
+from orchestr8.applications.objects import ApplicationOrigin, normalize_host
 from orchestr8.applications.origin import check_same_origin, dockerfile_name, repository_name
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
@@ -34,6 +31,7 @@ from orchestr8.master.sources.followed import (
     check_same_kind,
     is_deployed,
     is_project,
+    served_hosts,
 )
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes
@@ -64,7 +62,7 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
         if followed is not None:
             earlier = reveal(view, followed.options, FollowRequest)
             options = _with_earlier(view, request, earlier, followed)
-            _check_same_dockerfile(view, request, options, earlier)
+            _check_same_application(view, request, options, earlier)
             if of_project:
                 kept = with_project_options(options.release, earlier.release, request.release)
                 options = replace(options, release=kept)
@@ -96,12 +94,17 @@ def _origin(request: FollowRequest) -> ApplicationOrigin:
     return ApplicationOrigin(repository=repository, dockerfile=dockerfile_name(request.build.dockerfile))
 
 
-def _check_same_dockerfile(view: View, request: FollowRequest, options: FollowRequest, earlier: FollowRequest) -> None:
+def _check_same_application(view: View, request: FollowRequest, options: FollowRequest, earlier: FollowRequest) -> None:
     """Refuse a second application of the repository before it takes over the source."""
     app = request.release.application
-    if app.is_name_implied and (ingress := view.get(Ingress, app.namespace, app.name)) is not None:
-        check_same_origin(
-            app.name, _origin(options), app.host, _origin(earlier), ingress_hosts(codec.to_builtins(ingress))
+    if not app.is_name_implied or not (hosts := served_hosts(view, app.namespace, app.name)):
+        return
+    check_same_origin(app.name, _origin(options), app.host, _origin(earlier), hosts)
+    files, earlier_files = ((each.compose or ComposeOptions()).files for each in (options, earlier))
+    if files != earlier_files and app.host and normalize_host(app.host) not in hosts:
+        raise Conflict(
+            f"{app.name} serves {hosts[0]} from other Compose files. "
+            f"Choose another name with --name, or pass --name {app.name} if it is the same application"
         )
 
 

@@ -8,11 +8,12 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.operation import FAILED, SUCCEEDED, ReleaseParameters
-from orchestr8.applications.objects import DeployOptions, application_objects
+from orchestr8.applications.objects import DeployOptions, application_objects, https_ingress
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.compose.convert import convert
+from orchestr8.compose.objects import labels
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.master.applications import route
 from orchestr8.master.notifications.decide import OPEN_AFTER, next_notice
@@ -198,6 +199,10 @@ async def test_project_keeps_its_variables_and_files_for_later_commits(shop):
         await shop.deploy(replicas=2)
     with pytest.raises(AssertionError, match="cannot become a single container"):
         await shop.deploy(build={"dockerfile": "Dockerfile"})
+    ingress = https_ingress("shop-ingress", "default", "a.test", 80, labels("shop"))
+    await shop.api.request("POST", "/apis/networking.k8s.io/v1/namespaces/default/ingresses", ingress)
+    with pytest.raises(AssertionError, match="from other Compose files"):
+        await shop.deploy(compose={"files": ["admin.yaml"]}, host="b.test", isNameImplied=True)
 
 
 async def test_source_notices_that_its_project_was_changed_or_deleted(shop):
