@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import hashlib
 import json
+import re
 from collections.abc import Iterable, Mapping
 
 import msgspec
@@ -118,3 +119,13 @@ def built_object_name(image: str) -> str:
 
 def short_digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:_DIGEST_CHARS]
+
+
+def pull_hint(error: str) -> str:
+    """Return advice if a build has failed to pull a base image."""
+    if not (match := re.search(r"cannot pull ([\w./:-]+): ", error)):
+        return ""
+    return (
+        "check the image's name and the pull secrets. If Docker has the image, an administrator can load it for all "
+        f"namespaces: `docker save -o base.tar {match[1]} && orchestr8 image load base.tar`"
+    )

@@ -146,8 +146,12 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
     shell, host = Shell(lab, "wiki"), "wiki.example.org"
     shell.write_application("v1")
     services = {"web": {"build": ".", "ports": ["80:8080"], "environment": {"COLOR": "blue"}}}
+    services["worker"] = {"build": ".", "stop_grace_period": "0s"}  # a second build of the same context
     (shell.directory / "compose.yaml").write_text(json.dumps({"services": services}))
     trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
+    shell("orchestr8 compose down worker")
+    del services["worker"]
+    (shell.directory / "compose.yaml").write_text(json.dumps({"services": services}))
     shell(f"orchestr8 deploy . --redirect www.{host}")
     with Asking(shell.host.ip, host, trust=trust, method="POST") as load:
         shell.write_application("v2")
@@ -162,7 +166,7 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
 
     (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK --interval=1s --retries=1 CMD false\n")
     failed = shell.run("orchestr8 deploy .")
-    assert failed.returncode == 1 and "web is unhealthy" in failed.stderr, failed.stderr
+    assert failed.returncode == 1 and "web did not start: it failed its health check" in failed.stderr, failed.stderr
     assert ask(shell.host.ip, host, trust=trust) == (200, "v2 blue")
     shell.write_application("v2")
     services["setup"] = {"image": BUSYBOX, "restart": "no", "command": "sh -c 'exit 3'"}

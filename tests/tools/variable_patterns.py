@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 REVIEWED = {
     "api/cluster/authentication_validation.py:_selects_claim": "callers pass literal claim names",
     "api/images/dockerfile/ignore_rules.py:_parse_token": "one character class, without repetition",
-    "cli/builds/compose.py:keep_built_images": "DNS labels, in the user's own command",
+    "compose/builds.py:running_builds": "DNS labels, in the command or in the limited child process",
     "doctor/facts.py:_parse_version_after": "callers pass literal prefixes",
     "applications/databases/upgrade.py:values": "callers pass literal keys and patterns",
     "master/ingress/classic/guards.py:_restricting_directive": "the caller passes literal separators",

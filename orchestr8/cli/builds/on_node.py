@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
-import re
 import tempfile
 from collections.abc import Callable, Iterator
 from urllib.parse import quote, urlencode
@@ -15,7 +14,7 @@ from msgspec.structs import replace
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import BuildEvent, BuildParams, BuildResult
-from orchestr8.applications.build_objects import BUILD_POD_HINT, build_pod
+from orchestr8.applications.build_objects import BUILD_POD_HINT, build_pod, pull_hint
 from orchestr8.applications.build_placement import upgrade_needed
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import ImagePaths, upload_blobs
@@ -68,19 +67,10 @@ def _follow_build(
         for text in output.add(event.output):
             print_log_line(text)
     if event.error:
-        raise Failure(f"the build of {request.name} failed on {node}: {event.error}", _pull_hint(event.error))
+        raise Failure(f"the build of {request.name} failed on {node}: {event.error}", pull_hint(event.error))
     if event.result is None:
         raise Unavailable("the master closed the connection")
     return event.result, event.image
-
-
-def _pull_hint(error: str) -> str:
-    if not (match := re.search(r"cannot pull ([\w./:-]+): ", error)):
-        return ""
-    return (
-        "check the image's name and the pull secrets. If Docker has the image, an administrator can load it for all "
-        f"namespaces: `docker save -o base.tar {match[1]} && orchestr8 image load base.tar`"
-    )
 
 
 def upload_context(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
 
 from orchestr8.api import operation
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
@@ -24,12 +23,10 @@ from orchestr8.util.terminal_text import sanitized
 _POLL_SECONDS = 0.2
 
 
-def wait_rolled_out(
-    cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float, check: Callable[[], None] = lambda: None
-) -> None:
+def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float) -> None:
     """Wait until the rollout is complete. Raises Failure with the reason why its pods are not running.
 
-    A persistent problem ends the wait early, and so does an error from ``check``.
+    A persistent problem ends the wait early.
     """
     deadline = cluster.clock.monotonic_seconds() + wait_seconds
     finder = PodProblemFinder(cluster)
@@ -43,7 +40,6 @@ def wait_rolled_out(
                 raise with_problem(failure, finder.problem) from failure
             if done:
                 break
-            check()
             timed_out = cluster.clock.monotonic_seconds() >= deadline
             finder.check(workload, force=timed_out)
             if timed_out or finder.is_persistent:

@@ -11,7 +11,7 @@ from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildResult, Imag
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.operation import BUILD_LOG, NOTE
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod
+from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod, pull_hint
 from orchestr8.applications.project_request import PendingBuild, ServiceBuild
 from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
@@ -161,5 +161,5 @@ async def _follow_build(session: ReleaseSession, workload: str, build: PendingBu
     except trio.EndOfChannel as error:
         raise Unavailable(f"the connection to node {build.node} was lost during the build") from error
     if event.result is None:
-        raise OperationFailed(f"the build of {workload} failed on {build.node}: {event.error}")
+        raise OperationFailed(f"the build of {workload} failed on {build.node}: {event.error}", pull_hint(event.error))
     return event.result

@@ -5,6 +5,7 @@ The tests are the steps of one move, and run in order.
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from collections.abc import Callable, Iterator
@@ -70,7 +71,7 @@ def test_the_plan_changes_nothing_and_a_claim_with_data_is_refused(shop: DockerP
 def test_a_failed_start_goes_back_to_docker(shop: DockerProject) -> None:
     report = shop.run(f"touch conf/fail; {MOVE} --yes", code=1)
     assert shop.restart_policies() == RESTART_POLICIES
-    for text in ("broken here", "web has failed: it exited with code 3", "routes stayed closed"):
+    for text in ("broken here", "web keeps crashing (exit code 3", "routes stayed closed"):
         assert text in report
     shop.assert_runs_in_docker()
     refusal = shop.run("rm conf/fail; orchestr8 compose up", code=4)
@@ -80,8 +81,10 @@ def test_a_failed_start_goes_back_to_docker(shop: DockerProject) -> None:
 @pytest.mark.parametrize("signal", ["INT", "KILL"])
 def test_an_interrupted_switch_goes_back_to_docker(shop: DockerProject, signal: str) -> None:
     earlier = shop.run("orchestr8 volume list --deleted")
+    never_ready = 'healthcheck: {test: "false", start_period: 15m}'  # so that the release is still running
+    shop.run(f"sed -i.old 's/^  web:$/&\\n    {never_ready}/' compose.yaml")
     shop.start_hanging_move()
-    shop.run(f"kill -{signal} $(cat /root/move.pid)")
+    shop.run(f"mv compose.yaml.old compose.yaml; kill -{signal} $(cat /root/move.pid)")
     report = shop.wait_for_command()
     text, trash = " ".join(report.split()), shop.run("orchestr8 volume list --deleted")
     (entry,) = re.findall(r"the earlier data of the claim data is in the trash as (trash-\w+)", text)
@@ -89,6 +92,8 @@ def test_an_interrupted_switch_goes_back_to_docker(shop: DockerProject, signal: 
     assert entry not in earlier and entry in re.findall(r"(trash-\w+) +shop +data ", trash)
     assert ("Going back to Docker" in report) == (signal == "INT")
     shop.assert_runs_in_docker()
+    releases = json.loads(shop.run("orchestr8 get operations -n shop -o json"))["items"]
+    assert max(releases, key=lambda each: each["metadata"]["creationTimestamp"])["status"]["phase"] == "Cancelled"
 
 
 @pytest.mark.program("Docker Engine", "ran its main job", "runs a project behind Traefik, which moves to a node")

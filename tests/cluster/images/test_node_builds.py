@@ -47,6 +47,17 @@ class Shop:
     def up(self, *flags: str, code: int = 0) -> str:
         return finish(self.start(*flags), code)
 
+    def cancel(self) -> None:
+        self.cluster.cli("rollout", "cancel", f"app/{self.space.name}", "-n", self.space.name)
+
+    def copied_image(self, output: str) -> dict[str, Any]:
+        """Wait until both nodes have the image that was built. A release needs only one of them."""
+        return until(
+            "the image is copied",
+            lambda: next(each for each in self.cluster.api.items(_IMAGES) if each["spec"]["names"][0] in output),
+            holds=lambda image: [each["state"] for each in image["status"]["nodes"]] == ["Loaded"] * 2,
+        )
+
     def run(self, script: str) -> str:
         (pod,) = until(
             "one pod runs", lambda: [*filter(is_live, self.space.objects("Pod"))], holds=lambda pods: len(pods) == 1
@@ -84,10 +95,11 @@ def test_rebuild_uses_the_cache_and_sends_only_the_changed_layer(cluster: Cluste
     assert ".env may contain secrets" in first
     assert shop.run("cat /word; readlink /app/link; ls /app") == "it's; fine\n../outside\nlink\npage\n"
 
+    shop.copied_image(first)
     (shop.source / "page").write_text("two")
     second = shop.up("--build")
     assert builder_of(second) == node.name and "Using cache" in second and shop.run("cat /app/page") == "two"
-    (image,) = [each for each in cluster.api.items(_IMAGES) if each["spec"]["names"][0] in second]
+    image = shop.copied_image(second)
     manifest, config, *_, layer = image["spec"]["blobs"]
     changed_bytes = sum(each["sizeBytes"] for each in (manifest, config, layer))
     assert sorted(each["bytesReceived"] for each in image["status"]["nodes"]) == [0, changed_bytes]
@@ -141,13 +153,15 @@ def test_interrupted_builds_leave_nothing_running_and_keep_the_cache(cluster: Cl
         if fault == "client":
             process.kill()
             finish(process, -9)
+            shop.cancel()
         elif fault == "deadline":
             (pod,) = shop.space.objects("Pod")
             shop.space.patch("Pod", pod["metadata"]["name"], {"spec": {"activeDeadlineSeconds": 1}})
             assert "deadline" in finish(process, 1)
         else:
             cluster.kill(node.name, "worker")
-            assert "run the command again" in finish(process, 1)
+            shop.cancel()  # the release would build again once the worker is back
+            assert "was cancelled" in finish(process, 4)
             cluster.start_worker(node.name)
         until("the build pod is gone", lambda: shop.space.objects("Pod"), holds=lambda pods: not pods)
         leftovers = ["sh", "-c", "grep -ls '^sleep.98[7]' -a /proc/*/cmdline; ls /var/lib/orchestr8/worker/builds"]
