@@ -12,7 +12,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.conftest import FAILED
 from tests.cluster.dashboard.browser import Tab, chromium, new_profile
 from tests.cluster.dashboard.people import login_link
-from tests.cluster.dashboard.workload_pages import button, row, submit
+from tests.cluster.dashboard.workload_pages import button, open_tab, row, submit
 from tests.cluster.images import archives
 from tests.cluster.lab import images, programs, registry
 from tests.cluster.lab.inside import entered
@@ -126,7 +126,7 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     expect(page.get_by_label("Host name")).to_be_focused()
     page.get_by_label("Host name").fill("Shop.test")
     page.keyboard.press("Enter")
-    expect(panel).to_contain_text("This enables Ingress")
+    expect(panel).to_contain_text("this enables Ingress")
     panel.get_by_text("Deployment web").click()
     expect(panel.locator(".yaml-key", has_text="mountPath")).to_be_visible()
     assert not default.objects("Deployment")
@@ -153,13 +153,28 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     _expect_site(fresh, panel, "shop.test", "web:1")
     assert fresh.cli("exec", "deploy/web", "--", "sh", "-c", "ls /data && echo $MODE") == "a=b c\n"
 
-    panel.get_by_role("link", name="Deployment web").click()
+    panel.get_by_role("link", name="Application web").click()
+    open_tab(tab, "Domains")
     button(page, "Edit host name").click()
     page.get_by_role("dialog").get_by_label("Host name").fill("store.test")
     button(page.get_by_role("dialog"), "Save").click()
     expect(page.get_by_role("dialog")).to_have_count(0, timeout=ROLLOUT_MS)
     site = fresh.api.get("/orchestr8/v1/ingress-hosts/default/store.test")
     assert site["issuer"] == "cluster" and "store.test" in site["caHosts"]
+
+    dialog, added = page.get_by_role("dialog"), row(tab, "Domains", "www.store.test")
+    button(page, "Add host name").click()
+    dialog.get_by_label("Host name").fill("www.store.test")
+    dialog.get_by_label("Redirect to the main name").check()
+    button(dialog, "Add host name").click()
+    expect(dialog).to_have_count(0, timeout=ROLLOUT_MS)
+    expect(added).to_contain_text("Redirects to store.testvalid for", timeout=ROLLOUT_MS)
+    button(added, "Remove").click()
+    button(dialog, "Remove").click()
+    expect(dialog).to_have_count(0, timeout=ROLLOUT_MS)
+    assert [each["host"] for each in default.get("Ingress", "web")["spec"]["rules"]] == ["store.test"]
+    tab.go("")
+    expect(row(tab, "Applications", "web")).to_contain_text("https://store.test")
 
     tab.go("images")
     expect(row(tab, "Images", WEB)).to_contain_text("1 of 1 nodes", timeout=ROLLOUT_MS)

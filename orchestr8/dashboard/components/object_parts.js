@@ -45,15 +45,9 @@ export const ageColumn = {
 };
 
 /** Returns the image name without its registry and path, which are the same in most rows. */
-export const imageTag = (image) =>
-  h(
-    "span",
-    { class: "mono", title: image },
-    image
-      .split("/")
-      .pop()
-      .replace(/(@\w+:\w{12})\w+/, "$1"),
-  );
+export const imageTag = (image) => h("span", { class: "mono", title: image }, shortenDigest(image.split("/").pop()));
+
+export const shortenDigest = (image) => image.replace(/(@\w+:\w{12})\w+/, "$1");
 
 export const imagesColumn = {
   title: "Images",

@@ -1,7 +1,7 @@
 // The table of a workload's revisions.
 
 import { age, api, failure, fill, h, status, table } from "../lib/ui.js";
-import { lines, muted, textColumn } from "./object_parts.js";
+import { lines, muted, shortenDigest, textColumn } from "./object_parts.js";
 import { diffButton, healthText, revisionsPath, rollBackButton } from "./workload_actions.js";
 import { workloadState } from "./workload_state.js";
 
@@ -24,7 +24,7 @@ export function revisionList(page, workload) {
       {
         title: "Images",
         cell: (row) => [
-          lines(row.images.map((image) => h("span", { class: "mono" }, image))),
+          lines(row.images.map((image) => h("span", { class: "mono", title: image }, shortenDigest(image)))),
           row.changeCause && muted(row.changeCause),
         ],
       },

@@ -15,7 +15,7 @@ import {
   now,
   path,
 } from "../lib/ui.js";
-import { named } from "./object_parts.js";
+import { named, shortenDigest } from "./object_parts.js";
 import { DataChoice, restorePoints } from "./restore_points.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
@@ -134,7 +134,11 @@ export async function rollBack(workload, number) {
   const earlier = revisions.filter((each) => !each.isCurrent);
   if (!earlier.length) throw new Error(`${name} has no earlier revision.`);
   const option = (each) =>
-    h("option", { value: each.number }, `${each.number}: ${each.images.join(", ")} (${healthText(each)})`);
+    h(
+      "option",
+      { value: each.number },
+      `${each.number}: ${each.images.map(shortenDigest).join(", ")} (${healthText(each)})`,
+    );
   const choice = h(
     "select",
     { onchange: () => load().catch((error) => fill(shown, failure(error))) },

@@ -20,7 +20,9 @@ from tests.cluster.volumes.objects import claim, mount, of_claim, secret
 IMAGES = Path(__file__).parents[3] / "docs/images"
 # Maps each file name to its page and colour scheme.
 PAGES = {
-    "problems": ("problems", "light"),
+    "applications": ("apps?namespace=default", "light"),
+    "application": ("apps/default/blog", "light"),
+    "problems": ("problems?namespace=", "light"),
     "workloads": ("workloads?namespace=shop", "light"),
     "workload": ("workloads/shop/deployment/web", "dark"),
     "logs": ("logs/shop/deployment/orders", "dark"),
@@ -44,12 +46,13 @@ def main() -> None:
         registry.start(lab)
         cluster.start_masters()
         cluster.start_workers()
+        _deploy_applications(cluster)
         _open_the_shop(cluster)
         with chromium(entered(lab.segment)) as browser:
-            link = login_link(cluster.api, f"https://{lab['m1'].ip}:{API_PORT}")
+            link = login_link(cluster.api, f"https://{lab['m1'].ip}:{API_PORT}", "problems")
             tab = Tab(new_profile(browser, device_scale_factor=1.5), link)
             tab.page.set_viewport_size(DESKTOP)
-            for name in ("mailer", "search", "orders"):
+            for name in ("mailer", "search", "orders", "wiki"):
                 expect(tab.page.locator(".problem", has_text=name).first).to_be_visible(timeout=120_000)
             for name, (page, colours) in PAGES.items():
                 tab.page.emulate_media(color_scheme=colours)
@@ -62,10 +65,20 @@ def main() -> None:
             assert not tab.errors, tab.errors
 
 
+def _deploy_applications(cluster: Cluster) -> None:
+    for name, image, *options in (
+        ("blog", registry.WEB, "--host=www.example.org", "--volume=/data"),
+        ("docs", registry.WEB2, "--replicas=2"),
+        ("wiki", registry.WEB),
+    ):
+        site = (f"--name={name}", "--port=8080", f"--host={name}.example.org")
+        cluster.cli("deploy", f"--image={image}", *site, *options, timeout_seconds=180)
+    cluster.cli("set", "image", "deployment/wiki", f"wiki={registry.REGISTRY}/wiki:2.0")
+
+
 def _open_the_shop(cluster: Cluster) -> None:
     cluster.cli("create", "namespace", SHOP)
     shop = Space(cluster.api, SHOP)
-    cluster.cli("patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"enabled":true}}}')
     variables = [{"name": "DATABASE_HOST", "value": "db"}, secret_variable("DATABASE_PASSWORD", "db", "password")]
     web = web_container(env=variables, volumeMounts=[mount("uploads", "/srv/uploads")])
     for each in (

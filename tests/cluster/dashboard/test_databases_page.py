@@ -12,7 +12,7 @@ def button(within, name):
     return within.get_by_role("button", name=name, exact=True)
 
 
-def test_member_creates_and_deletes_a_database(shop, visit):
+def test_member_creates_and_deletes_a_database(cluster, shop, visit):
     def objects():
         kinds = ("Deployment", "Service", "PersistentVolumeClaim", "Secret", "NetworkPolicy")
         found = (each["metadata"] for kind in kinds for each in shop.objects(kind))
@@ -35,6 +35,8 @@ def test_member_creates_and_deletes_a_database(shop, visit):
     dialog.get_by_label("Version").fill("17")
     dialog.get_by_label("Image").fill(container("")["image"])
     button(dialog, "Create").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("keeps crashing", timeout=180_000)  # the image has no server
+    button(dialog, "Cancel").click()
     row = page.get_by_role("row").filter(has_text="orders-postgres17")
     expect(row).to_contain_text("PostgreSQL")
     assert objects() == [*4 * ["orders"], "orders-postgres17"]
@@ -54,6 +56,8 @@ def test_member_creates_and_deletes_a_database(shop, visit):
         button(dialog, "Create").click()
         row = page.get_by_role("row").filter(has_text=f"orders-{engine.lower()}")
         expect(row).to_contain_text(engine)
+        button(dialog, "Cancel").click()
+        cluster.cli("rollout", "cancel", "deploy/orders", "-n", shop.name, check=False)  # it may have failed by now
         expect(button(row, "Upgrade")).to_have_count(0)
         assert objects() == [*4 * ["orders"], f"orders-{engine.lower()}"]
         delete(row)

@@ -9,6 +9,7 @@ from tests.cluster.api import until
 from tests.cluster.dashboard.workload_pages import button
 from tests.cluster.lab.registry import WEB
 from tests.cluster.space import space
+from tests.cluster.volumes.objects import gone
 from tests.support.git_server import git_server
 
 RELEASE_MS = 240_000
@@ -20,6 +21,14 @@ EXPOSE 8080
 CMD trap exit TERM; httpd -f -p 8080 & wait
 FROM site
 RUN false
+""".encode()
+COMPOSE = f"""\
+services:
+  web:
+    image: {WEB}
+    volumes: [pages:/data]
+volumes:
+  pages:
 """.encode()
 
 
@@ -70,3 +79,29 @@ def test_branch_is_followed_and_its_releases_have_logs(cluster, visit, tmp_path)
         seconds=180,
     )
     cluster.cli("image", "remove", container["image"], check=False)
+
+
+@pytest.mark.slow
+def test_compose_project_is_followed_and_gets_its_deleted_data_back(cluster, visit, tmp_path):
+    with (
+        space(cluster.api, "pushed") as here,
+        git_server(tmp_path, host="10.77.0.1", inside=cluster.inside) as repository,
+    ):
+        repository.commit({"production.yaml": COMPOSE}, "Open the shop")
+        page = visit("admin", "deploy?namespace=pushed&tab=git").page
+        page.get_by_label("Repository").fill(repository.url)
+        page.get_by_label("Compose file").fill("production.yaml")
+        button(page, "Deploy").click()
+        newest = page.get_by_role("list", name="Releases").get_by_role("listitem").first
+        expect(newest).to_contain_text("Succeeded", timeout=RELEASE_MS)
+        in_pod = ("exec", "deploy/web", "-n", here.name, "--")
+        cluster.cli(*in_pod, "sh", "-c", "echo intact > /data/rows")
+
+        cluster.cli("delete", "app/shop", "-n", here.name, timeout_seconds=180)
+        here.delete("PersistentVolumeClaim", "pages")
+        gone(here, "PersistentVolumeClaim", "pages")
+        button(page, "Deploy").click()
+        button(page, "Choose the data").click(timeout=RELEASE_MS)
+        button(page.get_by_role("dialog"), "Continue").click()
+        expect(newest).to_contain_text("Succeeded", timeout=RELEASE_MS)
+        assert cluster.cli(*in_pod, "cat", "/data/rows") == "intact\n"

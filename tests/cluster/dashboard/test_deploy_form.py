@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.cluster.api import until
 from tests.cluster.dashboard.people import MEMBER_BINDING
-from tests.cluster.dashboard.workload_pages import button
+from tests.cluster.dashboard.workload_pages import button, open_tab
 from tests.cluster.lab.registry import WEB
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import secret
@@ -77,7 +77,8 @@ def test_database_and_its_application_are_deployed_and_changed(cluster, visit):
         assert spec["replicas"] == 2
         assert spec["template"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"] == "/"
 
-        panel.get_by_role("link", name="Deployment app").click()
+        panel.get_by_role("link", name="Application app").click()
+        open_tab(tab, "Variables")
         button(tab.page, "Edit variables").click()
         dialog = tab.page.get_by_role("dialog")
         mode = dialog.get_by_role("group", name="MODE").get_by_label("Value")

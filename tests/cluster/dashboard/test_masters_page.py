@@ -15,7 +15,7 @@ _PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each)
 _RELOAD_MS = 90_000  # the page reads certificates and backups once a minute, and a slow host may miss a read
 _SINGLE_OBJECT_PAGES = ("history", "edit")
 _USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
-_READ_ONLY_BUTTONS = {"Copy", "Show", "Search", "Diff", "Show older", "Search older"}
+_READ_ONLY_BUTTONS = {"Copy", "Show", "Search", "Diff", "Log", "Show older", "Search older"}
 
 
 def _open_every_page(tabs, addresses, header):

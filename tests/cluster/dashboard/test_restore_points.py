@@ -26,7 +26,9 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
 
         main = container(image=WEB, volumeMounts=[mount("notes-data", "/data")])
         notes = deployment("notes", replicas=1, containers=[main], volumes=[of_claim("notes-data")])
-        here.create(claim("notes-data", storageClassName="disk"), notes)
+        data = claim("notes-data", storageClassName="disk")
+        data["metadata"]["labels"] = {"orchestr8.io/application": "notes"}  # a release uses only its own claims
+        here.create(data, notes)
         run(WEB, "echo intact > /data/rows")
         cluster.cli("set", "image", "deploy/notes", f"*={WEB2}", "-n", here.name)
         run(WEB2, "echo ruined > /data/rows")
@@ -50,12 +52,19 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         tab.go("deploy?namespace=journal")
         for label, text in {"Image": WEB, "Name": "notes", "Volume path": "/data"}.items():
             tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
-        button(tab.page, "Preview").click()
-        button(tab.page.get_by_role("region", name="Deployment", exact=True), "Deploy").click()
-        expect(dialog).to_contain_text("The claim notes-data would start empty", timeout=90_000)
-        assert dialog.locator(".command code").inner_text() == "orchestr8 revert pvc/notes-data -n journal"
+        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
+        for label, answer in (
+            ("Start without this data", "ignore"),
+            ("Restore the data that is listed first", "restore"),
+        ):
+            button(tab.page, "Preview").click()
+            expect(dialog).to_contain_text("the claim notes-data would start empty", timeout=90_000)
+            dialog.get_by_role("combobox").select_option(label=label)
+            with tab.page.expect_request("**/deploy-plan/**") as sent:
+                button(dialog, "Continue").click()
+            assert sent.value.post_data_json["deletedData"] == answer
+            expect(panel).to_contain_text("Deployment notes")
         assert not here.objects("PersistentVolumeClaim")
-        dialog.get_by_label("Start without this data").check()
-        button(dialog, "Deploy empty").click()
-        until("the claim is created", lambda: here.objects("PersistentVolumeClaim"), holds=bool)
-        tab.page.close()
+        button(panel, "Deploy").click()
+        expect(panel).to_contain_text("notes is deployed", timeout=180_000)
+        assert cluster.cli("exec", "deploy/notes", "-n", here.name, "--", "cat", "/data/rows") == "intact\n"

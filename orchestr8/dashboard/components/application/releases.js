@@ -5,15 +5,15 @@ import { muted } from "../object_parts.js";
 import { logButton, operationList, phaseTone } from "../operations.js";
 import { revisionList, versionOf } from "../revision_list.js";
 
-export function releaseLine({ metadata }, release) {
+export function releaseLine(app, release) {
   const { phase = "Pending", version, message, startedAt, operation } = release;
   const row = [
     status(phaseTone(phase), phase),
     version && h("span", { class: "mono" }, version),
     startedAt && muted([age(startedAt), " ago"]),
-    operation && logButton(metadata.namespace, release, operation),
+    operation && logButton(app.metadata.namespace, release, operation),
   ];
-  return [h("div", { class: "row" }, row), message && muted(message)];
+  return [h("div", { class: "row" }, row), message && !app.status.message?.includes(message) && muted(message)];
 }
 
 /** @param {Page} page */

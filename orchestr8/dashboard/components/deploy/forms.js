@@ -152,7 +152,8 @@ export function composeForm(page) {
       namespaces,
     ],
     read: () => ({
-      application: { ...read(), name: dnsName(name.value), image: "" },
+      // The master derives the same name (compose/objects.py). The page needs it for its link.
+      application: { ...read(), name: dnsName(name.value).replace(/^\d/, "x-$&"), image: "" },
       project: {
         name: trimmed(name),
         text: editor.textarea.value,

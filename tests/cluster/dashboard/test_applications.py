@@ -1,0 +1,116 @@
+"""Tests of the start page and of an application's page."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.cluster.dashboard.people import MEMBER_BINDING
+from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, open_tab, row, submit
+from tests.cluster.lab.registry import BUSYBOX, WEB, WEB2
+from tests.cluster.manifests import FOR_EVER
+from tests.cluster.space import space
+
+RELEASE_MS = 180_000
+SERVICE = f"""
+  %s:
+    image: {BUSYBOX}
+    command: sh -c "echo $$WORD; {FOR_EVER}"
+    environment: {{WORD: %s}}"""
+
+
+def _container(here, name):
+    return here.get("Deployment", name)["spec"]["template"]["spec"]["containers"][0]
+
+
+def test_role_without_applications_is_sent_to_the_workloads(cluster, visit):
+    with space(cluster.api, "narrow") as here:
+        cluster.cli("create", "role", "narrow", "--verb=get,list,watch", "--resource=pods,deployments", "-n", here.name)
+        here.create(MEMBER_BINDING | {"roleRef": MEMBER_BINDING["roleRef"] | {"kind": "Role", "name": "narrow"}})
+        tab = visit("member", "?namespace=narrow")
+        for page in ("", "apps/narrow/any"):
+            tab.go(page)
+            notice = tab.page.locator("main .notice", has_text="permission to list applications")
+            expect(notice.get_by_role("link", name="Workloads")).to_be_visible()
+
+
+@pytest.mark.slow
+def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(cluster, visit):
+    with space(cluster.api, "home") as here:
+
+        def cli(*words, check=True):
+            return cluster.cli(*words, "-n", here.name, check=check, timeout_seconds=180)
+
+        here.create(MEMBER_BINDING)
+        tab = visit("member", "?namespace=home")
+        page, head, dialog = tab.page, tab.page.locator(".page-head"), tab.page.get_by_role("dialog")
+        expect(page.locator("main")).to_contain_text("No applications in home yet")
+        deploy = ("deploy", "--name=notes", "--port=8080", "--volume=/data", "--storage-class=disk", "-e", "MODE=red")
+        for image in (WEB, WEB2, BUSYBOX):  # the last one exits at once
+            cli(*deploy, "--image", image, check=image != BUSYBOX)
+        expect(row(tab, "Applications", "notes")).to_contain_text("web:2Healthynever")
+        row(tab, "Applications", "notes").get_by_role("link", name="notes").click()
+        expect(fact(tab, "Latest release")).to_contain_text("Failed")
+        tab.check_accessibility()
+
+        viewer = visit("viewer", "apps/home/notes")
+        expect_refused(viewer, button(viewer.page, "Roll back"), "patch deployments")
+        contents = {"Releases": "failed release", "Logs": "following", "Variables": "MODEred"}
+        contents |= {"Domains": "no host name", "Databases": "no managed database", "Backups": "Claim notes-data"}
+        for name, text in contents.items():
+            for each in (tab, viewer):
+                expect(open_tab(each, name)).to_contain_text(text)
+
+        admin = visit("admin", "apps/home/notes").page
+        button(admin, "Roll back").click()
+        suggested = admin.get_by_role("option", name="(suggested)").get_attribute("value")
+        admin.get_by_label("Data", exact=True).select_option(suggested)
+        plan = cli("rollback", "app/notes", "--with-data", "--dry-run")
+        revision, change = re.search(r"(returns to revision .*)\.\n.* taken (before .*)", plan).groups()
+        expect(admin.get_by_role("dialog")).to_contain_text(f"{revision}, with the data from {change}")
+
+        button(head, "Roll back").click()
+        choice = dialog.get_by_label("Revision", exact=True)
+        expect(choice.get_by_role("option")).to_contain_text([WEB, "failed release"])
+        _current, *offered = re.findall(r"^\d+", cli("rollback", "app/notes", "--dry-run"), re.MULTILINE)
+        assert [each.get_attribute("value") for each in choice.get_by_role("option").all()] == offered
+        expect(choice).to_have_value(offered[0])
+        submit(tab, "Roll back")
+        assert _container(here, "notes")["image"].startswith(f"{WEB}@")
+
+        button(head, "Delete").click()
+        expect(dialog).to_contain_text("Its data is kept: claim notes-data.")
+        submit(tab, "Delete")
+        expect(page.locator("main")).to_contain_text("No applications in home yet")
+        assert not here.objects("Deployment") and here.get("PersistentVolumeClaim", "notes-data")
+
+
+@pytest.mark.slow
+def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, visit):
+    with space(cluster.api, "project") as here:
+        here.create(MEMBER_BINDING)
+        tab = visit("member")
+        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
+        first = {"api": "apple", "cache": "cherry", "web": "walnut"}
+        for number, words in enumerate((first, first | {"api": "apricot", "web": "wasabi"}), 1):
+            tab.go("deploy?namespace=project&tab=compose")
+            tab.page.get_by_label("Project name").fill("my_site")
+            tab.page.get_by_label("Compose file").fill("services:" + "".join(SERVICE % each for each in words.items()))
+            button(tab.page, "Preview").click()
+            panel.locator("button.primary").click()
+            panel.get_by_role("link", name="Application my-site").click()
+            open_tab(tab, "Releases")
+            expect(row(tab, "Operations", "Succeeded")).to_have_count(number, timeout=RELEASE_MS)
+        for name in ("Logs", "Variables"):
+            shown = open_tab(tab, name)
+            for word in words.values():
+                expect(shown).to_contain_text(word)
+
+        button(tab.page, "Roll back").click()
+        steps = tab.page.get_by_role("dialog").get_by_role("heading", name="returns to revision 1")
+        expect(steps).to_have_count(2)
+        tab.check_accessibility()
+        submit(tab, "Roll back")
+        assert {name: _container(here, name)["env"][0]["value"] for name in first} == first
