@@ -74,7 +74,8 @@ def test_a_failed_start_goes_back_to_docker(shop: DockerProject) -> None:
     for text in ("broken here", "web keeps crashing (exit code 3", "routes stayed closed"):
         assert text in report
     shop.assert_runs_in_docker()
-    refusal = shop.run("rm conf/fail; orchestr8 compose up", code=4)
+    without_traefik = "sed 's/store, traefik/store/' compose.yaml"  # the command line would reject its socket
+    refusal = shop.run(f"rm conf/fail; {without_traefik} | orchestr8 compose -f - up", code=4)
     assert "the move from Docker is not finished" in refusal and "first save each" in refusal
 
 
