@@ -136,15 +136,23 @@ async def _wait_for_previous(session: ReleaseSession, state: ReleaseState, *, is
         each
         for each in state.previous
         if each["kind"] in ("Deployment", "DaemonSet")
-        if (has_served(session.view, each) if state.project else each["metadata"]["name"] == state.main)
+        if (await _should_serve(session, each) if state.project else each["metadata"]["name"] == state.main)
     ]
     services = [PlannedWorkload(title=each["metadata"]["name"], objects=[each]) for each in awaited if state.project]
     waiter = WorkloadWaiter(session, services, [each.key for each in services])
     for each in awaited:
         await waiter.wait(object_key(each), template=each["spec"]["template"] if is_written else None)
     await wait_for_service_rules(session)
+    if state.main and (main := await session.find("Deployment", state.main)) and not main["spec"]["replicas"]:
+        return f"The previous version is in place, but {state.main} is scaled to zero"
     recreates = any(each["spec"].get("strategy", {}).get("type") == "Recreate" for each in awaited)
     return _RUNNING_AGAIN if state.stops_pods or (is_written and recreates) else _STILL_RUNNING
+
+
+async def _should_serve(session: ReleaseSession, previous: Document) -> bool:
+    """The release may have started a service that was stopped."""
+    live = await session.find(*object_key(previous)) or previous
+    return has_served(session.view, previous | {"spec": live["spec"]})
 
 
 async def _remove_new_objects(session: ReleaseSession, state: ReleaseState) -> None:

@@ -43,6 +43,8 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
     if is_applied and state.project and kind == "Deployment":
         planned = state.project.workload((kind, name)).objects[-1]["spec"]["replicas"]
         is_scaled = current is not None and current["spec"]["replicas"] in (0, planned)
+        # A stopped service stays started, because a user's `scale` to the same number has left no trace.
+        is_scaled &= bool(previous["spec"]["replicas"])
     has_set_replicas = is_scaled and (is_applied or name == state.main)
     if edit := session.request.application.edit:
         has_set_replicas |= any(each.name == name for each in edit.workers)
