@@ -55,6 +55,8 @@ async def check_claims(
             _check_restored(claim, "its restore has not finished", Conflict.code)
         if choice == "restore":
             await _warn_not_restored(api, name)
+    for name in sorted({*used} - existing.keys() - {each["metadata"]["name"] for each in new}):
+        await _check_not_lost(api, name)
     found: dict[str, list[EarlierData]] = {}
     for claim in new:
         name, database = claim["metadata"]["name"], claim["metadata"].get("labels", {}).get(DATABASE_LABEL)
@@ -126,6 +128,16 @@ def _check_restored(claim: Document, cause: str, reason: str) -> None:
         restore, delete = _restore_command(namespace, name, source), f"orchestr8 delete pvc {name} -n {namespace}"
         hint = f"run `{restore}`, or discard the empty claim with `{delete}`. Then deploy again"
         raise OperationFailed(f"the claim {name} has no data, because {cause}", hint, reason)
+
+
+async def _check_not_lost(api: RequesterApi, name: str) -> None:
+    """A workload still mounts a claim that the plan does not create, so its pods would wait until the timeout."""
+    for place in (await _search(api, name)).found:
+        raise OperationFailed(
+            f"nothing was deployed, because the claim {name} was deleted. Its data is in {place.description}",
+            f"bring it back with `orchestr8 revert pvc/{name} -n {api.namespace}`, or deploy with its --volume again",
+            Conflict.code,
+        )
 
 
 async def _warn_not_restored(api: RequesterApi, name: str) -> None:
