@@ -23,6 +23,7 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.combinations.descriptions import application, deploy_command, source_files
 from tests.simulation.combinations.owner import NAMESPACE, Discard, Owner
 from tests.simulation.combinations.programs import BUG, DATABASE, Version
 from tests.simulation.combinations.proxies import NO_POD
@@ -32,6 +33,7 @@ APPS, STORES, NODES = ("shop", "wiki"), ("shop", DATABASE), ("w1", "w2")
 WORKLOADS = (*APPS, DATABASE)
 CHANGES = ("good", "adds", "breaks", "crash", "500", "migration", "breaks+500")  # migrations and flaws of a Version
 OPERATIONS = ("deploy", "move", "restore", "upgrade-database", "clone", "drain", "reboot")
+KINDS = ("deploy", "app")  # a command names either the Deployment or the Application
 SECONDS = ("5", "20", "45")
 
 
@@ -80,7 +82,10 @@ def _is_released(owner: Owner, version: Version) -> bool:
     deployment, site = owner.deployment(version.app), owner.site(version.app)
     if site.is_deleted or owner.version(version.app) is not version:
         return site.is_deleted
-    serves = any(each.version is version for each in owner.programs.listeners()) and not version.flaw
+    running = {each.spec.name for each in owner.programs.listeners() if each.version is version}
+    if site.project and owner.version(site.worker) is not version:
+        return False
+    serves = bool(running - {site.worker}) and not version.flaw
     return not deployment.spec.replicas or (serves and owner.suits_schema(site))
 
 
@@ -95,8 +100,19 @@ def _check_report(owner: Owner, version: Version, report: str) -> None:
         return
     if any(each.spec.type in (operations.RELEASE, operations.RESTORE) for each in owner.unfinished()):
         return  # the next one may have changed the site already
-    if not owner.suits_schema(site) or owner.version(app).flaw:
+    if not owner.suits_schema(site) or owner.version(app).flaw or owner.version(site.worker) is version:
         owner.report("untrue report: the previous version is running", report[-300:])
+
+
+async def _follow(owner: Owner, release: operations.Operation, version: Version) -> None:
+    if not release.is_finished:
+        line = f"rollout follow {release.name}"
+        result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
+        _check_report(owner, version, result.output)
+
+
+def _target(kind: str, name: str) -> str:
+    return f"{'deploy' if name == DATABASE else kind}/{name}"
 
 
 @action(APPS, CHANGES, weight=5)
@@ -104,7 +120,7 @@ async def deploy(owner: Owner, app: str, change: str) -> None:
     if owner.site(app).is_deleted:
         return
     with _releasing(owner, app, change) as version:
-        line = f"deploy --image {owner.images.publish(version)} --name {app}"
+        line = deploy_command(owner.images, owner.site(app), version)
         result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
     _check_report(owner, version, result.output)
 
@@ -118,45 +134,67 @@ async def push(owner: Owner, change: str) -> None:
         return next((each for each in releases if each.status.change_cause.startswith(f"{version.number:07d}")), None)
 
     with _releasing(owner, "shop", change) as version:
-        owner.images.commit(version)
+        owner.images.commit(version, source_files(owner.site("shop"), version))
         await trio.sleep(12)
         while (release := find_release()) is None and owner.unfinished():  # noqa: ASYNC110 - time is virtual
             await trio.sleep(0.5)
-        if release is not None and not release.is_finished:
-            line = f"rollout follow {release.name}"
-            result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
-            _check_report(owner, version, result.output)
+        if release is not None:
+            await _follow(owner, release, version)
+
+
+@action(APPS, CHANGES, weight=3)
+async def apply_app(owner: Owner, app: str, change: str) -> None:
+    """Apply an Application with a new image. A project has no image of its own, so it is deployed."""
+
+    def find_release() -> operations.Operation | None:
+        releases = operations_in(owner.cluster.view, NAMESPACE)
+        return next((each for each in releases if each.spec.parameters.get("image") == image), None)
+
+    if owner.site(app).project or owner.site(app).is_deleted:
+        await deploy(owner, app, change)
+        return
+    with _releasing(owner, app, change) as version:
+        image = owner.images.publish(version)
+        if (await owner.attempt("apply -f -", json.dumps(application(owner.site(app), image)))).exit_code:
+            return
+        while not await owner.wait_until(find_release, 15) and owner.unfinished():
+            pass
+        if (release := find_release()) is not None:
+            await _follow(owner, release, version)
+        elif not (owner.has_cancelled or owner.site(app).is_deleted or owner.images.newest(app) is not version):
+            owner.report("untrue success: apply", f"{image} was never released")
 
 
 @action(("deploy", "expose"))
 async def add_host(owner: Owner, command: str) -> None:
     """Give the shop another host name. Its client notices if the first one is lost."""
     owner.world.happened["host names"] += 1
-    host = f"www{owner.world.happened['host names']}.{owner.site('shop').host}"
+    site = owner.site("shop")
+    host = f"www{owner.world.happened['host names']}.{site.host}"
 
     def is_served() -> bool:
-        return host in ingress_hosts(codec.to_builtins(owner.cluster.view.get(Ingress, NAMESPACE, "shop")))
+        return host in ingress_hosts(codec.to_builtins(owner.cluster.view.get(Ingress, NAMESPACE, site.ingress)))
 
-    if command == "expose":
+    if command == "expose" and not site.project:
         await owner.expect(f"expose deploy/shop --host {host}", is_served)
         return
     with _releasing(owner, "shop", "good") as version:
-        line = f"deploy --image {owner.images.publish(version)} --name shop --host {owner.site('shop').host}"
+        line = f"{deploy_command(owner.images, site, version)} --host {site.host}"
         await owner.expect(f"{line} --host {host}", is_served, operations.RELEASE)
 
 
-@action(APPS, follows=("deploy",))
-async def roll_back(owner: Owner, app: str) -> None:
-    await owner.attempt(f"rollout undo deploy/{app}")
+@action(APPS, KINDS, follows=("deploy", "apply-app"))
+async def roll_back(owner: Owner, app: str, kind: str = "deploy") -> None:
+    await owner.attempt(f"rollout undo {kind}/{app}")
 
 
-@action(follows=("deploy", "push"))
-async def roll_back_with_data(owner: Owner) -> None:
+@action(KINDS, follows=("deploy", "push"))
+async def roll_back_with_data(owner: Owner, kind: str = "deploy") -> None:
     restored = owner.cluster.storage.restored_snapshots
     owner.has_risked_schema, known = True, len(restored)
     owner.discards += (discards := [Discard(store, set()) for store in STORES])
     result = await owner.expect(
-        "rollback deploy/shop --with-data --yes",
+        f"rollback {kind}/shop --with-data --yes",
         lambda: restored[known:] and owner.suits_schema(owner.site("shop")),
         operations.ROLLBACK,
     )
@@ -170,22 +208,22 @@ def _is_database(lines: list[str]) -> bool:
     return bool(lines) and lines[0].startswith("version ")
 
 
-@action(WORKLOADS, ("2", "0", "3"), SECONDS[:2])
-async def scale(owner: Owner, name: str, replicas: str, seconds: str) -> None:
+@action(WORKLOADS, ("2", "0", "3"), SECONDS[:2], KINDS)
+async def scale(owner: Owner, name: str, replicas: str, seconds: str, kind: str = "deploy") -> None:
     """Scale a workload, and later back. Zero is an order to stop its site, or all sites if it is the database."""
 
     def is_stopped(site: Site, outcome: str) -> bool:
         return replicas == "0" and site.namespace == NAMESPACE and name in (site.app, DATABASE)
 
     with owner.excusing(is_stopped):
-        if not (await owner.attempt(f"scale deploy/{name} --replicas {replicas}")).exit_code:
+        if not (await owner.attempt(f"scale {_target(kind, name)} --replicas {replicas}")).exit_code:
             await trio.sleep(int(seconds))
-            await owner.insist(f"scale deploy/{name} --replicas 1", unless=lambda: not owner.deployment(name))
+            await owner.insist(f"scale {_target(kind, name)} --replicas 1", unless=lambda: not owner.deployment(name))
 
 
-@action(WORKLOADS)
-async def edit(owner: Owner, name: str) -> None:
-    await owner.attempt(f"set env deploy/{name} EDITED_AT={trio.current_time():.0f}")
+@action(WORKLOADS, KINDS, weight=2)
+async def edit(owner: Owner, name: str, kind: str = "deploy") -> None:
+    await owner.attempt(f"set env {_target(kind, name)} EDITED_AT={trio.current_time():.0f}")
 
 
 @action(weight=2, follows=("upgrade-database",))
@@ -216,10 +254,21 @@ async def delete_pod(owner: Owner, name: str) -> None:
         await owner.wait_until(lambda: node not in _cordoned(owner))
 
 
-@action()
-async def delete_wiki(owner: Owner) -> None:
-    owner.site("wiki").is_deleted = True
-    await owner.insist("delete ingress/wiki service/wiki deploy/wiki --ignore-not-found")
+@action(KINDS)
+async def delete_wiki(owner: Owner, kind: str = "deploy") -> None:
+    """The database must stay, even if the wiki's file names it."""
+    (site := owner.site("wiki")).is_deleted = True
+    if kind == "deploy" and not site.project:
+        await owner.insist("delete ingress/wiki service/wiki deploy/wiki --ignore-not-found")
+        return
+    await trio.sleep(1)  # a `deploy` that has not sent its request yet would rightly create the wiki again
+    await owner.insist("delete app wiki --ignore-not-found")
+    await owner.wait_for_operations()
+    view = owner.cluster.view
+    if view.get(Ingress, NAMESPACE, site.ingress) or not await owner.wait_until(
+        lambda: not owner.cluster.pods("wiki-"), 60
+    ):
+        owner.report("untrue success: delete app", "the wiki still has its Ingress or pods")
 
 
 # -- data --
@@ -291,7 +340,7 @@ async def clone(owner: Owner, fate: str) -> None:
     """Copy the namespace. The copy of the shop becomes a site, with the writes that it has inherited."""
     original, started_at = owner.site("shop"), trio.current_time()
     owner.world.happened["clones"] += 1
-    copy = Site("shop", f"copy{owner.world.happened['clones']}", has_volume=True)
+    copy = Site("shop", f"copy{owner.world.happened['clones']}", has_volume=True, project=original.project)
 
     def has_every_write() -> bool:
         stores = ((each, owner.read(each, copy.namespace)) for each in copy.stores)

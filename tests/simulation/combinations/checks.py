@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import trio
 
+from orchestr8.api.application import HEALTHY
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.request_holds import held_services
 from orchestr8.api.network.service import EndpointSlice
@@ -17,6 +18,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.problems import FAILURE
+from tests.simulation.combinations.descriptions import deploy_command
 from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.sites import Site
 
@@ -38,6 +40,7 @@ async def check_end(owner: Owner) -> None:
         for kind, name in _find_leftovers(owner):
             owner.report(f"left behind: {kind}", name)
     await _check_status(owner, down)
+    await _check_applications(owner, down)
     _check_writes(owner)
 
 
@@ -50,8 +53,7 @@ def _is_broken_by_owner(owner: Owner, site: Site) -> bool:
 async def _migrate_again(owner: Owner, sites: list[Site]) -> None:
     """Repair the owner's own mistake. Only a person can choose between the data and the version."""
     for site in sites:
-        image = owner.images.publish(owner.images.new_version(site.app))
-        await owner.attempt(f"deploy --image {image} --name {site.app} -n {site.namespace}")
+        await owner.attempt(deploy_command(owner.images, site, owner.images.new_version(site.app)))
 
 
 async def _find_down_sites(owner: Owner) -> list[Site]:
@@ -76,6 +78,22 @@ async def _check_status(owner: Owner, down: list[Site]) -> None:
     else:
         causes = "; ".join(f"{each['hurts']}: {each['cause']}" for each in failures)
         owner.report(f"untrue status: {failures[0]['reason']}, but every site answers", causes)
+
+
+async def _check_applications(owner: Owner, down: list[Site]) -> None:
+    """`get apps` lists the sites that exist, with their URLs, and calls exactly those healthy that answer."""
+    expected = {each.host: each not in down for each in owner.live_sites()}
+    for _ in range(_GREEN_SECONDS // 5):
+        items = json.loads(await owner.cluster.run("get apps -A -o json"))["items"]
+        found = {
+            url[len("https://") :]: each["status"]
+            for each in items
+            for url in each.get("status", {}).get("urls", ())[:1]
+        }
+        if {host: each["health"] == HEALTHY for host, each in found.items() if host in expected} == expected:
+            return
+        await trio.sleep(5)
+    owner.report("untrue status: get apps", str({host: (s["health"], s.get("message")) for host, s in found.items()}))
 
 
 def _is_ended_window(problem: dict) -> bool:

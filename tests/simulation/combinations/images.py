@@ -16,9 +16,13 @@ import trio
 
 from orchestr8.api.images.builds import PAUSE_IMAGE, BuildParams, BuildResult, ImageDetails
 from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage
+from orchestr8.applications.git_release import GitBuild
 from orchestr8.errors import BadRequest
 from orchestr8.master.sources.record import SourceSpec
 from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
+from orchestr8.master.sources.render.compose_project import load_project
+from orchestr8.master.sources.render.project_messages import CommitProject, ProjectInputs
+from orchestr8.master.sources.render.tree import GitEntry
 from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -59,12 +63,14 @@ class Images:
         async def confine_builds(host: FakeHost) -> HostFacts:
             return msgspec.structs.replace(await read_facts(host), confines_builds=True)
 
+        monkeypatch.chdir(home)
         monkeypatch.setattr(FakeHost, "facts", confine_builds)
         monkeypatch.setattr(BuildService, "_build", _build)
         monkeypatch.setattr(BuildService, "_prune", AsyncMock(return_value=0))
         monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.fetched_commit", self._fetch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.pack_commit", _pack)
+        monkeypatch.setattr("orchestr8.master.applications.checkout.load_commit_project", _load_project)
 
     def new_version(self, app: str, flaw: str = "", migration: str = "") -> Version:
         """``migration`` is "adds" or "breaks" if the version needs a new column."""
@@ -73,12 +79,23 @@ class Images:
         self.versions.append(Version(app, number, column, flaw, drops_columns=migration == "breaks"))
         return self.versions[-1]
 
+    def newest(self, app: str) -> Version:
+        return next(each for each in reversed(self.versions) if each.app == app)
+
     def publish(self, version: Version) -> str:
         """Put the version into the registry, and return its tag."""
         return self._cluster.push(f"registry.test/{version.app}:v{version.number}")
 
-    def commit(self, version: Version) -> str:
+    def check_out(self, version: Version, files: dict[str, str]) -> str:
+        """Write the version's files, and return their directory. The path is relative, so it never varies."""
+        (directory := self._home / commit_id(version)[:7]).mkdir(exist_ok=True)
+        for name, text in files.items():
+            (directory / name).write_text(text)
+        return directory.name
+
+    def commit(self, version: Version, files: dict[str, str]) -> str:
         """Push the version to its branch, and return the repository's URL."""
+        self.check_out(version, files)
         self._branches[url := f"https://git.test/{version.app}.git"] = version
         return url
 
@@ -99,15 +116,30 @@ class Images:
     @asynccontextmanager
     async def _fetch(self, spec: SourceSpec, secret: object, guard: object, commit: str) -> AsyncIterator[tuple]:
         await trio.sleep(0.3)
-        (directory := self._home / commit).mkdir(exist_ok=True)
-        yield directory, commit, "Change the application"
+        yield self._home / commit[:7], commit, "Change the application"
 
 
 def commit_id(version: Version) -> str:
     return f"{version.number:07d}".ljust(40, "a")
 
 
-async def _pack(directory: Path, commit: str, *_: object) -> PackedContext:
+def dockerfile(version: Version) -> str:
+    return f"FROM scratch\nEXPOSE {PORT}\n# {version.number}"
+
+
+async def _load_project(directory: Path, commit: str, inputs: ProjectInputs) -> CommitProject:
+    files = {name: await trio.Path(directory, name).read_bytes() for name in ("Dockerfile", "compose.yaml")}
+    entries = {name: GitEntry("100644", _digest(data), len(data)) for name, data in files.items()}
+    project = load_project(
+        SimpleNamespace(entries=entries, read=lambda paths: {each: files[each] for each in paths}), inputs
+    )
+    assert not project.error, project.error
+    return project
+
+
+async def _pack(directory: Path, commit: str, path: str, build: GitBuild, *_: object) -> PackedContext | None:
+    if not build.dockerfile and await trio.Path(directory, "compose.yaml").exists():
+        return None
     await trio.Path(directory, ARCHIVE).write_bytes(data := commit.encode())
     return PackedContext(
         digest=_digest(data),

@@ -22,7 +22,8 @@ from orchestr8.worker.runtime.base import LABEL_POD_NAMESPACE, ContainerSpec, Sa
 from tests.fakes.processes import Process
 from tests.simulation.cluster.world import SimWorker, World
 
-DATABASE, RELEASE_COMMAND = "db", "migrate"
+DATABASE, RELEASE_COMMAND, WORKER_COMMAND, HEALTH_COMMAND = "db", "migrate", "work", "check"
+BROKEN_DATABASE = "broken.test"  # a registry whose PostgreSQL crashes
 OK, NO_DATABASE, WRONG_SCHEMA, BUG = "ok", "500, no database", "500, wrong schema", "500, a bug"
 RESET = "502, the pod was killed"
 _START_SECONDS, _REQUEST_SECONDS, _MIGRATION_STEP_SECONDS = 0.7, 0.2, 1.0
@@ -43,6 +44,7 @@ class Version:
     flaw: str = ""
     drops_columns: bool = False
     has_started: bool = False
+    migrations: int = 0  # how often its release command has started
     is_untried: bool = False  # it was released while the application was scaled to zero
 
     @property
@@ -169,15 +171,25 @@ class Programs:
         app.version.has_started = True
         await trio.sleep(_START_SECONDS)
         if app.version.flaw == "crash":
+            app.write("stderr", b"missing library\n")
             return 1
         with self.listening(app):
             await app.terminated.wait()
         await trio.sleep(_REQUEST_SECONDS * 1.5)  # it finishes the open requests
         return 0
 
+    async def _check(self, check: Program) -> int:
+        return int(not any(each.sandbox.id == check.sandbox.id for each in self.listeners()))
+
+    async def _work(self, worker: Program) -> int:
+        with self.listening(worker):
+            await worker.terminated.wait()
+        return 0
+
     async def _migrate(self, command: Program) -> int:
         """Run several steps over one connection, and commit them together."""
         version, database = command.version, self._connect_to_database(command)
+        version.migrations += 1
         for _ in range(_MIGRATION_STEPS):
             await trio.sleep(_MIGRATION_STEP_SECONDS)
             if database not in self.listeners():
@@ -185,6 +197,7 @@ class Programs:
                 self.on_broken_migration(command)
                 return 1
         if version.flaw == "migration":
+            command.write("stderr", b"syntax error\n")
             return 1
         dropped = f"column {version.app} " if version.drops_columns else version.column_line + "\n"
         lines = [each for each in database.read() if not f"{each}\n".startswith(dropped)]
@@ -195,6 +208,9 @@ class Programs:
 
     async def _serve_database(self, server: Program) -> int:
         await trio.sleep(_START_SECONDS)
+        if server.spec.image.startswith(BROKEN_DATABASE):
+            server.write("stderr", b"missing library\n")
+            return 1
         if not server.read():
             server.append(_version_line(server))
         if server.read()[0] != _version_line(server):
@@ -208,7 +224,7 @@ class Programs:
     async def _run_database_script(self, script: Program) -> int:
         await trio.sleep(0.05)
         if script.argv[0] == "pg_isready":
-            return int(not any(each.sandbox.id == script.sandbox.id for each in self.listeners()))
+            return await self._check(script)
         if script.argv[-1] == upgrade.INSPECT:
             script.write("stdout", f"{script.read()[0]}\nsize 1000000\n".encode())
         elif script.argv[-1] == upgrade.OPEN:
@@ -224,7 +240,12 @@ class Programs:
     def _replace_process(self, worker: SimWorker, sandbox: Sandbox, spec: ContainerSpec, process: Process) -> Process:
         version = self._find_version(spec.image)
         if version is not None:
-            main = self._migrate if process.argv == (RELEASE_COMMAND,) else self._serve_application
+            commands = {
+                (RELEASE_COMMAND,): self._migrate,
+                (WORKER_COMMAND,): self._work,
+                (HEALTH_COMMAND,): self._check,
+            }
+            main = commands.get(process.argv, self._serve_application)
         elif "/postgres:" in spec.image:
             is_server = spec.name == CONTAINER and process.argv == spec.command
             main = self._serve_database if is_server else self._run_database_script

@@ -8,7 +8,8 @@ import shlex
 import tempfile
 import zlib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -20,17 +21,17 @@ from orchestr8.rpc.methods.workers import HOST_CONTROL
 from orchestr8.rpc.service import RpcService
 from tests.simulation import steady
 from tests.simulation.cluster.world import SimWorker
-from tests.simulation.combinations import checks
-from tests.simulation.combinations.actions import ACTIONS
-from tests.simulation.combinations.images import PORT
+from tests.simulation.combinations import checks, descriptions
+from tests.simulation.combinations.actions import ACTIONS, APPS
 from tests.simulation.combinations.owner import NAMESPACE, Finding, Owner
-from tests.simulation.combinations.programs import DATABASE, RELEASE_COMMAND, WRONG_SCHEMA
+from tests.simulation.combinations.programs import DATABASE, WRONG_SCHEMA
 from tests.simulation.combinations.scenario import Scenario, Step
 from tests.simulation.combinations.sites import Site
 from tests.simulation.procedures.harness import SimulatedCluster, simulated_cluster
 from tests.simulation.story import Story, Violation
 
-_CRASH_SHARE = 0.25
+_CRASH_SHARE, _PROJECT_SHARE = 0.25, 0.35
+_MIGRATIONS = (descriptions.COMMAND, descriptions.JOB)
 _COMMANDS_SECONDS = 480  # for all commands to return after the last one has started
 _BOOT_SECONDS = 10
 
@@ -68,7 +69,8 @@ def generate(seed: int) -> Scenario:
         waits = (random.randint(1, 20), "w"), (random.choice((0, 1, 2, 4, 8, 15)), "s")
         wait, unit = random.choice(waits) if steps else (0, "s")
         steps.append(Step(wait, unit, name, tuple(map(random.choice, ACTIONS[name].choices))))
-    return Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps))
+    projects = tuple((app, random.choice(_MIGRATIONS)) for app in APPS if random.random() < _PROJECT_SHARE)
+    return Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects)
 
 
 def simulate(seed: int) -> Outcome:
@@ -90,7 +92,9 @@ def run(scenario: Scenario, stops_at: Callable[[Finding], bool] = lambda finding
         return steady.run(functools.partial(_life, scenario, Path(home), stops_at), scenario.seed)
 
 
-async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bool]) -> Outcome:
+@asynccontextmanager
+async def owned_cluster(scenario: Scenario, home: Path, masters: int) -> AsyncIterator[Owner]:
+    """Run a cluster that has the models, but no applications yet."""
     owners: list[Owner] = []
 
     def prepare(cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,10 +103,14 @@ async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bo
             control = functools.partial(_reboot_on_request, owners[0], worker)
             worker.host_services.append(RpcService(HOST_CONTROL.answered_by(control)))
 
+    async with simulated_cluster(home, scenario.seed, masters, prepare):
+        yield owners[0]
+
+
+async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bool]) -> Outcome:
     names = {each.action for each in scenario.steps}
     masters = 3 if "kill-leader" in names else 1  # one costs half as much
-    async with simulated_cluster(home, scenario.seed, masters, prepare):
-        (owner,) = owners
+    async with owned_cluster(scenario, home, masters) as owner:
         await _set_up(
             owner,
             scenario,
@@ -124,14 +132,16 @@ async def _set_up(owner: Owner, scenario: Scenario, *, follows_branch: bool, has
     """Create the database, a shop with a volume, and a wiki without one."""
     cluster, images = owner.cluster, owner.images
     await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
-    sites = Site("shop", NAMESPACE, has_volume=True), Site("wiki", NAMESPACE, has_volume=False)
+    projects = dict(scenario.projects)
+    sites = [Site(app, NAMESPACE, has_volume=app == "shop", project=projects.get(app, "")) for app in APPS]
     for site in sites:
         version = images.new_version(site.app)
-        is_followed = follows_branch and site.app == "shop"
-        source = f"{images.commit(version)} --every 10s" if is_followed else f"--image {images.publish(version)}"
-        options = f"--host {site.host} --port {PORT} --database {DATABASE} --release-command {RELEASE_COMMAND}"
-        volume = "--volume /data:64Mi --storage-class disk" if site.has_volume else ""
-        await cluster.run(f"deploy {source} --name {site.app} {options} {volume}")
+        if follows_branch and site.app == "shop":
+            url = images.commit(version, descriptions.source_files(site, version))
+            line = f"deploy {url} --every 10s -n {NAMESPACE}"
+        else:
+            line = descriptions.deploy_command(images, site, version)
+        await cluster.run(f"{line} {descriptions.first_options(site)}")
     saved = json.loads(await cluster.run(f"get deploy/{DATABASE} -o json"))
     metadata = {key: saved["metadata"][key] for key in ("name", "labels")}
     owner.database_manifest = json.dumps(

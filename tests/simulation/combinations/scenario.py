@@ -1,6 +1,6 @@
 """A scenario as plain data, and its text form, which a shell can pass as one argument.
 
-    seed=7 copy=15; 0s move shop; 3w deploy shop crash
+    seed=7 copy=15 shop=job; 0s move shop; 3w deploy shop crash
 
 Each step waits after the start of the previous one: a number of seconds (s), or of writes by operations (w). Counting
 writes reaches short stages of an operation, and keeps a step in its stage when a scenario shrinks.
@@ -24,18 +24,23 @@ class Step:
 
 @dataclass(frozen=True)
 class Scenario:
-    """``seed`` determines latencies, names and the order of tasks. Every copy of a volume takes ``copy_seconds``."""
+    """``seed`` determines latencies, names and the order of tasks. Every copy of a volume takes ``copy_seconds``.
+
+    ``projects`` pairs the sites that are Compose projects with the way in which they migrate.
+    """
 
     seed: int
     copy_seconds: int
     steps: tuple[Step, ...]
+    projects: tuple[tuple[str, str], ...] = ()
 
     def __str__(self) -> str:
-        return "; ".join((f"seed={self.seed} copy={self.copy_seconds}", *map(str, self.steps)))
+        head = " ".join((f"seed={self.seed} copy={self.copy_seconds}", *map("=".join, self.projects)))
+        return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
     def parse(cls, text: str) -> Scenario:
         head, *rest = (part.split() for part in text.split(";"))
         settings = dict(word.split("=") for word in head)
         steps = (Step(int(wait[:-1]), wait[-1], action, tuple(arguments)) for wait, action, *arguments in rest)
-        return cls(int(settings["seed"]), int(settings["copy"]), tuple(steps))
+        return cls(int(settings.pop("seed")), int(settings.pop("copy")), tuple(steps), tuple(settings.items()))

@@ -30,6 +30,8 @@ def _simpler_scenarios(scenario: Scenario) -> Iterator[Scenario]:
             yield replace(scenario, steps=_without(steps, start, start + size))
     for index in range(1, len(steps) - 1):  # the next step keeps its own wait this time
         yield replace(scenario, steps=(*steps[:index], *steps[index + 1 :]))
+    for project in scenario.projects:
+        yield replace(scenario, projects=tuple(each for each in scenario.projects if each != project))
     if scenario.copy_seconds > 2:
         yield replace(scenario, copy_seconds=2)
     for index, step in enumerate(steps):

@@ -35,17 +35,27 @@ class Site:
     """An application with a host name. It has a row in its namespace's database for each write.
 
     Its *stores* are named after the Deployments that mount them: the database, and the application if it has a volume.
+    If it is a Compose project, ``project`` says how it migrates (descriptions.py), and it also has a worker.
     """
 
     app: str
     namespace: str
     has_volume: bool
+    project: str = ""
     requests: list[Request] = field(default_factory=list)
     is_deleted: bool = False
 
     @property
     def host(self) -> str:
         return f"{self.app}.{self.namespace}.test"
+
+    @property
+    def worker(self) -> str:
+        return f"{self.app}-worker"
+
+    @property
+    def ingress(self) -> str:
+        return f"{self.app}-ingress" if self.project else self.app
 
     @property
     def stores(self) -> tuple[str, ...]:

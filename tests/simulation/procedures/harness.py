@@ -136,7 +136,8 @@ class SimulatedCluster(Operator):
     async def restart_masters(self) -> None:
         """Start the killed masters, and wait until they have caught up."""
         while self._dead:
-            await self.wait_for("another master leads", self._find_leader)
+            if len(self.world.masters) > 1:
+                await self.wait_for("another master leads", self._find_leader)
             await (master := self._dead.pop()).start()
             await master.deps.store.read_barrier()
 
