@@ -111,6 +111,7 @@ class ApplicationSpec(_Fields, frozen=True):
     release_command: str = ""
     previews: PreviewsSpec | None = None
     deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"
+    attempt: int = 0
 
 
 class ReleaseSummary(_Fields, frozen=True):

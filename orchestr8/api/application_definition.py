@@ -36,6 +36,7 @@ _DESCRIPTIONS = {
     "spec.releaseCommand": "A command, such as a migration, that must succeed before new pods start.",
     "spec.previews": "Patterns for the branches that get a copy of the namespace, and the most copies to keep.",
     "spec.deletedData": "What to do if a new volume has earlier data: refuse (the default), restore or ignore.",
+    "spec.attempt": "Change this number to try a failed edit again.",
     "status": "What runs now. Only the masters write it.",
     "status.health": "Healthy, Releasing, Degraded, Down or Stopped. The message gives the reason.",
     "status.version": "The commit or image that runs.",

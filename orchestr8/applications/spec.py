@@ -177,6 +177,7 @@ def normalized(spec: ApplicationSpec, live: ApplicationSpec) -> ApplicationSpec:
         if previews and previews.branches
         else None,
         deleted_data="refuse",
+        attempt=0,
     )
 
 

@@ -116,6 +116,12 @@ def _fields(value: dict[str, Any], shape: dict[str, Shape], path: str) -> dict[s
     for key, item in value.items():
         place = f"{path}.{key}".lstrip(".")
         if key.startswith("x-") and key not in shape:
+            # Unlike a misspelling of our own key, a longer name such as x-orchestr8-base is the user's.
+            for own in difflib.get_close_matches(
+                key.lower(), [each for each in shape if each.startswith("x-")], 1, 0.9
+            ):
+                if not key.startswith(own):
+                    raise KeyProblem(place, f"unknown key: did you mean {own}?")
             continue
         if key not in shape:
             raise KeyProblem(place, "unknown Compose key" + _suggestion(key, shape, item, is_top=not path))

@@ -83,6 +83,9 @@ def wait_for_application(cluster: Cluster, item: ResourceRef, generation: int, w
                 raise Failure(f"timed out waiting for the release of app/{app.name}", hint, TIMED_OUT)
             progress.update(f"waiting for the release of app/{app.name}", app.status.message)
             cluster.clock.sleep(_POLL_SECONDS)
+    if followed and release and release.generation == generation > 0 and release.phase != operation.SUCCEEDED:
+        retry = f"""orchestr8 patch {app.argument} --type merge -p '{{"spec":{{"attempt":{app.spec.attempt + 1}}}}}'"""
+        echo(f"Applying the same spec again only repeats this result. To try again: {retry}", err=True)
     if followed and followed.operation:
         cluster.namespace = app.namespace
         with contextlib.suppress(NotFound):  # operations are deleted after two days

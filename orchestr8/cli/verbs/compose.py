@@ -14,6 +14,7 @@ from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.app_releases import run_release
 from orchestr8.cli.builds.compose import build_request, services_without_image
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, with_cluster
+from orchestr8.cli.deployment.branch import warn_if_following
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.objects.changes import ChangeSender
@@ -166,6 +167,7 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
     objects = _project_objects(cluster, project.name)
     sources = BindSources(objects.bind_node(bind_node), read_local)
     request = project_release(cluster, project, sources, seconds, up=UpOptions(chosen=services, **flags))
+    warn_if_following(cluster, request.application.name)
     names = built_services(project) if options["build"] else services_without_image(objects, project)
     builds = {
         name: build_request(project, name, local=options["local"], no_cache=options["no_cache"]) for name in names

@@ -108,12 +108,27 @@ def _read(data: bytes, source: str) -> tuple[list[Manifest], bool]:
 
 
 def _supported_manifests(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
-    """Drop orchestr8's own kinds if the target is not an orchestr8 cluster."""
+    """Drop what needs no import, and orchestr8's own kinds if the target is not an orchestr8 cluster."""
+    manifests = [each for each in manifests if not _is_present_namespace(cluster, each)]
     if any(resource.group == GROUP for resource in cluster.catalogue().resources):
         return manifests
     own = [each for each in manifests if each.api_version.startswith(f"{GROUP}/")]
     output.print_warnings(f"skipped {each.kind} {each.name}, which only orchestr8 supports" for each in own)
     return [each for each in manifests if not each.api_version.startswith(f"{GROUP}/")]
+
+
+def _is_present_namespace(cluster: Cluster, manifest: Manifest) -> bool:
+    """Return whether this is an unchanged Namespace that the user may not write, as in an editor's own export."""
+    if manifest.kind != "Namespace":
+        return False
+    with suppress(Orchestr8Error):
+        placed = files.place(cluster, manifest)
+        if export.as_manifest(cluster.api.get(placed.path)) == manifest.document:
+            try:
+                apply_manifest(cluster.api, placed, dry_run=True)
+            except Forbidden:
+                return True
+    return False
 
 
 def _apply(

@@ -27,6 +27,7 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, SUCCEEDED, Operation
 from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
@@ -38,7 +39,7 @@ from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
-from orchestr8.compose.objects import object_name
+from orchestr8.compose.objects import claims_in, object_name
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.policy.host_names.records import read_records
@@ -168,6 +169,13 @@ class ObservedApplication(ApplicationMembers):
         return min(self._problems(), key=lambda each: each[0] != DOWN, default=(HEALTHY, note))
 
     def _problems(self) -> Iterator[tuple[str, str]]:
+        for name in sorted({name for each in self.workloads for name in claims_in(codec.to_builtins(each))}):
+            claim = self.view.get(PersistentVolumeClaim, self.namespace, name)
+            if claim is None or claim.metadata.deletion_timestamp:
+                yield (
+                    DEGRADED if claim or _pod_counts(self.workloads[0])[0] else DOWN,
+                    f"its claim was deleted. To keep the data: orchestr8 revert pvc/{name} -n {self.namespace}",
+                )
         workers = [each for each in self.followers if isinstance(each, Deployment)]
         everything: list[Workload] = [*self.workloads, *workers, *self.databases]
         for each in everything:

@@ -7,7 +7,9 @@ because undoing a migration discards writes.
 from __future__ import annotations
 
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.operation import NOTE
 from orchestr8.applications.followers import FOLLOWER_KINDS
+from orchestr8.applications.hosts import ingress_hosts, removes_host
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import PlannedWorkload, Removal, object_key
 from orchestr8.applications.update import CLAIM
@@ -123,6 +125,10 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
             await restore_object(session, previous, state)
     if not state.was_available:
         return ""
+    earlier = state.find_previous("Ingress", state.ingress)
+    if removes_host(state.hosts, earlier):  # the release has announced the removal
+        hosts = ingress_hosts(await session.find("Ingress", state.ingress))
+        session.run.print(NOTE, f"After the undo, the host names are {', '.join(hosts)}.")
     if not (is_written or state.stops_pods):
         if live is None or live.get("status", {}).get("availableReplicas"):
             return _STILL_RUNNING

@@ -254,6 +254,8 @@ async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader:
             and stored
             and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
+        if stored is not None and parent.key.kind == APPLICATION_KIND:
+            _check_same_workload(parent, document, msgspec.json.decode(stored.json))
         if stored is not None and key.kind == _CLAIM and reader.sees(entry, names):
             _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json), view)
         if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
@@ -290,6 +292,17 @@ async def _deleted_with(
             deletions.append(entry)
         await pause(0)
     return deletions
+
+
+def _check_same_workload(application: HistoryEntry, deleted: Document, live: Document) -> None:
+    """Refuse to give a later application the host names and workers of the deleted one."""
+    if deleted["kind"] in ("Deployment", "DaemonSet") and deleted["spec"]["template"] != live["spec"]["template"]:
+        app = f"app/{application.key.name} -n {application.key.namespace}"
+        raise Conflict(
+            f"nothing was reverted, because {application.key.name} has been deployed again since its deletion. To "
+            f"replace it with the deleted one: orchestr8 delete {app} && orchestr8 revert {app} "
+            f"--before {application.revision}"
+        )
 
 
 def _was_member(entry: HistoryEntry, application: HistoryEntry) -> bool:

@@ -10,6 +10,8 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.application import RELEASING, Application
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
@@ -45,7 +47,7 @@ def revision_of(change: Change) -> HistoryEntry | None:
     if after is None or after.obj.metadata.deletion_timestamp is not None:
         is_revision = change.author or sources.is_record(change.key) or _is_user_created(before)
         return _entry(change, DELETED, before, None) if is_revision else None
-    if change.author and _authored(before.obj) != _authored(after.obj):
+    if (change.author or _follows_user(before)) and _authored(before.obj) != _authored(after.obj):
         return _entry(change, UPDATED, before, after)
     return None
 
@@ -65,6 +67,13 @@ def _entry(change: Change, reason: str, before: StoredObject | None, after: Stor
         before=before.json if before is not None else b"",
         after=after.json if after is not None else b"",
     )
+
+
+def _follows_user(before: StoredObject) -> bool:
+    """An Application's spec follows `deploy` and edits of its objects. The end of a release is no edit to revert."""
+    if before.kind != APPLICATION_KIND or not isinstance(before.obj, CustomObject):
+        return False
+    return Application.of(before.obj).status.health != RELEASING
 
 
 def _is_user_created(stored: StoredObject) -> bool:

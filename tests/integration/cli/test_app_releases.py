@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from orchestr8.cli.app_releases import find_releasing_master
 from orchestr8.cli.cluster import Cluster
@@ -49,6 +51,18 @@ def test_release_has_only_the_rights_and_quota_of_its_requester(admin: Cli) -> N
     assert "exceeded quota" in release(member, "shop", {"port": 80})
     assert not admin.ok("get deploy,svc -n shop -o name")
     assert "deployment.apps/web created" in release(member, "shop", {"replicas": 1}, timeoutSeconds=0)
+
+
+def test_editor_can_import_an_export_with_its_namespace(admin: Cli, tmp_path: Path) -> None:
+    member = Cli(None, admin.home / "member", admin.home)
+    member.ok("create configmap notes -n shop")
+    documents = yaml.safe_load_all(member.ok("export - -n shop"))
+    kept = [each for each in documents if each and each["kind"] in ("Namespace", "ConfigMap")]
+    assert kept[0]["kind"] == "Namespace"
+    (tmp_path / "shop.yaml").write_text(yaml.safe_dump_all(kept))
+    member.ok("delete configmap notes -n shop")
+    member.ok(f"import {tmp_path}/shop.yaml")
+    member.ok("get configmap notes -n shop")
 
 
 def test_following_a_deployment_shows_its_finished_release(admin: Cli) -> None:

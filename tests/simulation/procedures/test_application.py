@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 import trio
@@ -239,3 +240,33 @@ async def test_a_branch_with_host_names_and_a_database(tmp_path, autojump_clock)
         await cluster.run(patch(hosts=None, redirects=None))
         await released(cluster)
         assert hosts() == [] and (await settled(cluster)).status.version == app.status.version
+
+
+async def test_the_advice_after_a_failed_edit_and_a_second_deploy_works(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        (file := tmp_path / "app.json").write_text(
+            json.dumps(manifest(cluster.push("registry.test/shop:v1"), envFrom=["keys"]))
+        )
+        await cluster.wait_for(
+            "the kind is defined", lambda: cluster.view.stored("CustomResourceDefinition", "", DEFINITION)
+        )
+        retry = re.search(r"orchestr8 (patch .*?}}')", await cluster.fail(f"apply -f {file} --wait", 3))[1]
+        await cluster.run("create secret generic keys")
+        await cluster.run(retry)
+        await released(cluster)
+
+        for line in ("scale app/shop --replicas 2", "set env app/shop MODE=wrong", "revert app/shop --yes"):
+            await cluster.run(line)
+            await cluster.run("rollout status app/shop")
+            await released(cluster)
+        assert (shop(cluster).spec.replicas, shop(cluster).spec.env) == (2, {})
+
+        await cluster.run("delete app shop")
+        await cluster.run(deploy(cluster, "v2", "--volume /data --storage-class local"))
+        await cluster.run("delete pvc shop-data --wait=false")
+        assert "orchestr8 revert pvc/shop-data" in (await settled(cluster, "Degraded")).status.message
+        refusal = await cluster.fail("revert app/shop --yes", 4)
+        delete, revert = re.search(r"orchestr8 (delete .*) && orchestr8 (revert .*--before \d+)", refusal).groups()
+        await cluster.run(delete)
+        await cluster.run(f"{revert} --yes")
+        await cluster.wait_for("the first application is back", lambda: served(cluster) == ["v1", "v1"])

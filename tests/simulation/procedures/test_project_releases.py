@@ -8,6 +8,7 @@ import random
 import pytest
 
 from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.applications.databases.engines import ENGINES
 from tests.simulation.procedures.harness import simulated_cluster
 
 CRASH = "echo no such table; exit 3"
@@ -122,3 +123,22 @@ async def test_files_may_be_larger_than_an_operation(tmp_path, autojump_clock):
         await cluster.run(deploy(tmp_path, {"web": web}, configs=configs))
         stored = [value for each in cluster.view.list(ConfigMap, "default") for value in each.binary_data.values()]
         assert sorted(stored) == sorted(contents.values()) and not cluster.view.list(Secret, "default")
+
+
+async def test_a_typo_does_not_replace_the_database(tmp_path, autojump_clock, monkeypatch):
+    def project(name, key="x-orchestr8"):
+        databases = {name: {"engine": "postgres", "storage_class": "local"}}
+        return deploy(tmp_path, {"web": service(cluster, "v1")}, **{key: {"databases": databases}})
+
+    def database():
+        return cluster.pods("web-")[0].spec.containers[0].env[-1].value_from.secret_key_ref.name
+
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        assert "NOT backed up" in await cluster.fail(project("db"), 0)
+        assert "did you mean x-orchestr8?" in await cluster.fail(project("db", "x-orchestr"), 9)
+        assert "an empty database in place of db" in await cluster.fail(project("dbb"), 4)
+        assert database() == "db" and not cluster.pods("dbb")
+        await cluster.run("database create postgres dbb --storage-class local")
+        await cluster.run(project("dbb"))
+        assert database() == "dbb"

@@ -73,6 +73,12 @@ def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
         permission = Attributes("delete", kind.group, kind.plural, namespace=meta.namespace, name=name)
         authorization.check(context.identity, permission, view)
     add_warnings(_deletion_warnings(members))
+    if app.spec.source.git:
+        add_warnings(["the branch is no longer followed, and any previews are deleted with their data"])
+    if members.workloads:
+        add_warnings(
+            [f"to bring it back, without its earlier revisions: orchestr8 revert app/{meta.name} -n {meta.namespace}"]
+        )
     marked = with_writer(view, app, new_owner(context.identity, view, context.now), is_deletion=True).obj
     return with_metadata(marked, finalizers=tuple(dict.fromkeys((*meta.finalizers, FINALIZER))))
 

@@ -97,6 +97,7 @@ class ProjectPlanner(Planner):
             databases=[each.request for each in conversion.databases],
         )
         current = await self.plan()
+        project_checks.check_databases(api.namespace, current, self._live)
         return replace(current, files=plan.files, live=self._live | current.live)
 
     async def plan(self) -> ReleasePlan:

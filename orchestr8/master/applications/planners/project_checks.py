@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from orchestr8.api.pods.confinement import is_safe_sysctl
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.api.well_known import DOCKER_OPTIONS
+from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.applications.objects import DeployOptions, Document
+from orchestr8.applications.objects import DATABASE_URL, DeployOptions, Document
 from orchestr8.applications.origin import check_same_origin, recorded_origin
 from orchestr8.applications.plan import ObjectKey, ReleasePlan
 from orchestr8.applications.site_check import check_host_is_free
@@ -72,6 +73,29 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
             "; ".join(f"orchestr8 volume move {name} -n {api.namespace} --to {to} --stop-pods" for name, to in moves),
             Conflict.code,
         )
+
+
+def check_databases(namespace: str, plan: ReleasePlan, live: _Live) -> None:
+    """Refuse to point a variable at a new, empty database in place of its present one, as a typo in the name would."""
+    created = (Database.of(each.objects[-1]) for each in plan.workloads if each.key not in plan.live)
+    new = {each.name: each.engine_name for each in created if each}
+    for workload in (each for each in plan.workloads if each.key in live):
+        before = _database_variables(live[workload.key])
+        for variable, name in _database_variables(workload.objects[-1]).items():
+            if name in new and (old := before.get(variable, name)) != name:
+                raise OperationFailed(
+                    f"x-orchestr8.databases.{name}: {workload.title} would get an empty database in place of {old}",
+                    f"correct the name, or first run: orchestr8 database create {new[name]} {name} -n {namespace}",
+                    Conflict.code,
+                )
+
+
+def _database_variables(workload: Document) -> dict[str, str]:
+    variables = (
+        each for container in workload["spec"]["template"]["spec"]["containers"] for each in container.get("env", ())
+    )
+    sources = {each["name"]: each.get("valueFrom", {}).get("secretKeyRef", {}) for each in variables}
+    return {name: each.get("name", "") for name, each in sources.items() if each.get("key") == DATABASE_URL}
 
 
 async def _check_external(api: RequesterApi, external: ExternalObject) -> None:
