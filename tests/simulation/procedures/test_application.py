@@ -16,6 +16,7 @@ from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.admission import builtin
 from orchestr8.master.sources.record import all_sources
 from orchestr8.master.state.application_members import find_application
+from tests.simulation.combinations.images import dockerfile
 from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.programs import DATABASE, RELEASE_COMMAND
 from tests.simulation.combinations.scenario import Scenario
@@ -216,7 +217,8 @@ async def test_a_branch_with_host_names_and_a_database(tmp_path, autojump_clock)
     async with simulated_cluster(tmp_path, masters=1, prepare=prepare) as cluster:
         images = owners[0].images
         await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
-        source = {"git": {"url": images.commit(images.new_version("shop"))}}
+        version = images.new_version("shop")
+        source = {"git": {"url": images.commit(version, {"Dockerfile": dockerfile(version)})}}
         spec = {"hosts": ["a.test", "b.test"], "redirects": ["c.test"], "databases": {"DATABASE_URL": DATABASE}}
         await cluster.apply(manifest("", source=source, releaseCommand=RELEASE_COMMAND, **spec))
         assert (await released(cluster)).generation == 1 and hosts() == ["a.test", "b.test", "c.test"]
