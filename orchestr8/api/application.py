@@ -82,7 +82,7 @@ class WorkerSpec(_Fields, frozen=True):
     replicas: int | None = None
 
 
-class CronJobSpec(_Fields, frozen=True):
+class ScheduledCommand(_Fields, frozen=True):
     name: str
     schedule: str
     command: tuple[str, ...] = ()
@@ -107,7 +107,7 @@ class ApplicationSpec(_Fields, frozen=True):
     volumes: tuple[VolumeSpec, ...] = ()
     databases: dict[str, str] = {}
     workers: tuple[WorkerSpec, ...] = ()
-    cron_jobs: tuple[CronJobSpec, ...] = ()
+    cron_jobs: tuple[ScheduledCommand, ...] = ()
     release_command: str = ""
     previews: PreviewsSpec | None = None
     deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 
-from orchestr8.api.application import CronJobSpec, WorkerSpec
+from orchestr8.api.application import ScheduledCommand, WorkerSpec
 from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.applications.followers import FOLLOWS, derived_template, updated_follower
 from orchestr8.applications.objects import (
@@ -46,13 +46,13 @@ def without_removed(edit: SpecEdit, live: Document) -> Document:
     return result
 
 
-def follower_object(spec: WorkerSpec | CronJobSpec, deployment: Document, live: Document | None) -> Document:
+def follower_object(spec: WorkerSpec | ScheduledCommand, deployment: Document, live: Document | None) -> Document:
     """Return the worker or cron job as `create --from` does, but keep the user's edits. Raises Conflict."""
     followed = deployment["metadata"]["name"]
     if live is not None and live["metadata"].get("labels", {}).get(FOLLOWS) != followed:
         raise Conflict(f"{live['kind']} {spec.name} already exists and does not follow {followed}: choose another name")
     result = updated_follower(live, deployment) if live else _new_follower(spec, deployment)
-    if isinstance(spec, CronJobSpec):
+    if isinstance(spec, ScheduledCommand):
         result["spec"]["schedule"] = spec.schedule
     else:
         result["spec"]["replicas"] = 1 if spec.replicas is None else spec.replicas
@@ -60,10 +60,10 @@ def follower_object(spec: WorkerSpec | CronJobSpec, deployment: Document, live: 
     return result
 
 
-def _new_follower(spec: WorkerSpec | CronJobSpec, deployment: Document) -> Document:
+def _new_follower(spec: WorkerSpec | ScheduledCommand, deployment: Document) -> Document:
     template = derived_template(deployment, spec.name)
     head = {"metadata": {"name": spec.name, "labels": {FOLLOWS: deployment["metadata"]["name"]}}}
-    if isinstance(spec, CronJobSpec):
+    if isinstance(spec, ScheduledCommand):
         template["spec"]["restartPolicy"] = "OnFailure"
         job = {"spec": {"template": template}}
         return {"apiVersion": "batch/v1", "kind": "CronJob", **head, "spec": {"jobTemplate": job}}

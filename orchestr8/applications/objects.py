@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.application import ApplicationSource, CronJobSpec, WorkerSpec
+from orchestr8.api.application import ApplicationSource, ScheduledCommand, WorkerSpec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -73,7 +73,7 @@ class SpecEdit(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_d
     volumes: tuple[ApplicationVolume, ...] = ()
     unmounted: tuple[str, ...] = ()
     workers: tuple[WorkerSpec, ...] = ()
-    cron_jobs: tuple[CronJobSpec, ...] = ()
+    cron_jobs: tuple[ScheduledCommand, ...] = ()
     removed_objects: tuple[tuple[str, str], ...] = ()
 
 

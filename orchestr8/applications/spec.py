@@ -13,9 +13,9 @@ from orchestr8.api.application import (
     ApplicationSpec,
     BuildOptions,
     ComposeOptions,
-    CronJobSpec,
     GitSource,
     PreviewsSpec,
+    ScheduledCommand,
     UploadSource,
     VolumeSpec,
     WorkerSpec,
@@ -76,7 +76,7 @@ def container_spec(
             if each["kind"] == "Deployment"
         ),
         cron_jobs=tuple(
-            CronJobSpec(_name(each), each["spec"]["schedule"], _command(each["spec"]["jobTemplate"]))
+            ScheduledCommand(_name(each), each["spec"]["schedule"], _command(each["spec"]["jobTemplate"]))
             for each in followers
             if each["kind"] == "CronJob"
         ),

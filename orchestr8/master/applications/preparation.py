@@ -15,7 +15,7 @@ from orchestr8.applications.update import writable_volumes
 from orchestr8.master.applications import command, followers, rollout
 from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
-from orchestr8.master.applications.planners.base import PlanInputs
+from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
@@ -30,7 +30,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     if session.checkout is not None:
         session.request = await with_checkout(session, session.checkout)
     request = session.request
-    inputs = PlanInputs(random=session.deps.names.random_bytes(32).hex(), ingress=ingress_of(request))
+    inputs = PlannerInputs(random=session.deps.names.random_bytes(32).hex(), ingress=ingress_of(request))
     planner, sites = planner_for(session, request, inputs), ReleaseSites(session, inputs.ingress)
     if request.project is None:  # the proxies can start during the build, unless a file may have more host names
         await sites.open(session, HostChange.of(request.application))

@@ -26,7 +26,7 @@ from orchestr8.master.apiserver.formats.manifests import to_yaml
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.applications.planners.base import PlanInputs
+from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
 from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request
@@ -57,7 +57,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     # The release will wait for a running operation, which must not fail its preview.
     identity = replace(call.identity, extra={**call.identity.extra, ACTING_OPERATION: ("preview",)})
     api = RequesterApi(deps, identity, namespace)
-    planner = planner_for(api, request, PlanInputs(random=_derive_random(api), ingress=ingress_of(request)))
+    planner = planner_for(api, request, PlannerInputs(random=_derive_random(api), ingress=ingress_of(request)))
     plan, sites = await planner.prepare(None), ReleaseSites(api, planner.inputs.ingress)
     await sites.check(plan.hosts)
     checked, steps = await check_release(planner, plan), []

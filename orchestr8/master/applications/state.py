@@ -11,7 +11,7 @@ from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey
 from orchestr8.applications.restore_point import PlannedRestorePoint
-from orchestr8.master.applications.planners.base import PlanInputs
+from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.storage.health.deleted_claims import EarlierData
@@ -28,7 +28,7 @@ class ReleaseStage(enum.IntEnum):
     CHECKED = 6
 
 
-class ReleaseState(PlanInputs, frozen=True, kw_only=True):
+class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     """It is stored encrypted, because ``random`` becomes a key.
 
     - ``previous``: the objects that the release updates, as they were before.

@@ -18,7 +18,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 
 
-class PlanInputs(msgspec.Struct, frozen=True, kw_only=True):
+class PlannerInputs(msgspec.Struct, frozen=True, kw_only=True):
     """What a planner has found out before the commit, from which another leader derives the same plan.
 
     ``random`` is 64 secret hexadecimal digits, which become keys and passwords.
@@ -42,7 +42,7 @@ class Planner(abc.ABC):
 
     where = ""
 
-    def __init__(self, api: RequesterApi, request: ReleaseRequest, inputs: PlanInputs) -> None:
+    def __init__(self, api: RequesterApi, request: ReleaseRequest, inputs: PlannerInputs) -> None:
         self.api, self.request, self.inputs = api, request, inputs
 
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:

@@ -10,7 +10,7 @@ from orchestr8.applications.databases.objects import database_objects, object_na
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, object_key
 from orchestr8.applications.update import CLAIM
 from orchestr8.master.applications.followers import other_workloads
-from orchestr8.master.applications.planners.base import PlanInputs, Planner
+from orchestr8.master.applications.planners.base import Planner, PlannerInputs
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState
@@ -31,7 +31,7 @@ class DatabasePlanner(Planner):
         return await with_databases(self.api, ReleasePlan(), self.inputs)
 
 
-async def with_databases(api: RequesterApi, plan: ReleasePlan, inputs: PlanInputs) -> ReleasePlan:
+async def with_databases(api: RequesterApi, plan: ReleasePlan, inputs: PlannerInputs) -> ReleasePlan:
     """Return the plan with the databases before its other workloads. Raises Conflict and Invalid."""
     for each in reversed(inputs.databases):
         databases.check_request(request := replace(each, namespace=api.namespace))

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.frontend import ingress_name
-from orchestr8.master.applications.planners.base import PlanInputs, Planner
+from orchestr8.master.applications.planners.base import Planner, PlannerInputs
 from orchestr8.master.applications.planners.container import ContainerPlanner
 from orchestr8.master.applications.planners.database import DatabasePlanner
 from orchestr8.master.applications.planners.project import ProjectPlanner
 from orchestr8.master.applications.requester import RequesterApi
 
 
-def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlanInputs) -> Planner:
+def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlannerInputs) -> Planner:
     if request.project is not None or inputs.project is not None:  # a commit's request does not say what it holds
         return ProjectPlanner(api, request, inputs)
     return (DatabasePlanner if request.database else ContainerPlanner)(api, request, inputs)
