@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import click
@@ -16,6 +17,8 @@ from orchestr8.api.cluster.settings import DEFAULTS
 from orchestr8.api.encoding import codec
 from orchestr8.api.validation import objects
 from orchestr8.cli.main import main
+from orchestr8.compose.files import Options
+from orchestr8.compose.project import load
 from orchestr8.config import MasterSettings, WorkerSettings
 from tests import ROOT
 
@@ -33,7 +36,7 @@ _CUSTOM_KINDS = tuple(
     f"apiVersion: {group}/" for group in ("gateway.networking.k8s.io", "ops.orchestr8.io", "snapshot.storage.k8s.io")
 )
 _CHART_VALUES = "kubeScheduler:"  # for kube-prometheus-stack; not an object
-YAML = [text for text in _BLOCKS if not text.startswith((*_CUSTOM_KINDS, _CHART_VALUES))]
+YAML = [text for text in _BLOCKS if not text.startswith((*_CUSTOM_KINDS, _CHART_VALUES, "services:"))]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 
 
@@ -84,6 +87,12 @@ def test_every_object_of_the_manual_is_valid(text: str) -> None:
     assert unknown == []
     complaints = [str(each) for each in objects.validate_create(obj)]
     assert [each for each in complaints if "..." not in each] == [], "dots stand for what is left out"
+
+
+@pytest.mark.parametrize("text", [each for each in _BLOCKS if each.startswith("services:")])
+def test_every_compose_file_of_the_manual_loads(text: str, tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text(text)
+    assert load(Options(directory=str(tmp_path))).services.keys() == yaml.safe_load(text)["services"].keys()
 
 
 def test_every_cluster_setting_is_documented() -> None:

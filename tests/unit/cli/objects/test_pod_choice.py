@@ -31,7 +31,7 @@ def cluster_with(names: str) -> Any:
     return SimpleNamespace(
         clock=BlockingClock(),
         namespace="n",
-        find=lambda kind: SimpleNamespace(kind=kind),
+        find=lambda kind: SimpleNamespace(kind=kind, is_application=False),
         get=get,
         list=lambda *_, **__: pods,
     )

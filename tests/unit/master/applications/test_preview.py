@@ -70,7 +70,7 @@ async def test_unrelated_object_is_never_overwritten(api, path, form):
 
 @pytest.mark.slow
 async def test_size_and_cpu_time_of_a_project_are_limited(api, monkeypatch):
-    assert (await api.call("POST", COMPOSE, project(" " * limits.ROUTE_BODY_BYTES))).status == 413
+    assert (await api.call("POST", COMPOSE, project(" " * limits.HTTP_BODY_BYTES))).status == 413
     monkeypatch.setattr(conversion, "CPU_SECONDS", 0.2)
     # Each service doubles the work, although the result is small.
     chain = "".join(f"  s{n + 1}: {{image: web, volumes_from: [s{n}, 's{n}:ro']}}\n" for n in range(35))

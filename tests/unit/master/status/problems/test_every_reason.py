@@ -25,13 +25,13 @@ NOT_REASONS = """
     Accepted Bound Complete False ListenersNot Lost PartiallyInvalid PathMTUVerified Pending PodScheduled PodmanSlow
     Completed Copying Creating Degraded Killing Outdated Rebuilding Retain Waiting
     Pressure Programmed Progressing Ready ReplicaFailure ResolvedRefs Running RuntimeReady Services StartError Succeeded
-    NamespaceDeletionContentFailure
+    NamespaceDeletionContentFailure NamespaceContentRemaining NamespaceFinalizersRemaining ExternalName
     TrafficEncrypted True Unknown Upgrade WaitForFirstConsumer WaitForPodScheduled Warning WireGuardMissing
 """
 NO_COMMAND = {
     "the application or its manifest has a bug, which the printed command shows": """
         CrashLoopBackOff Error Failed Unhealthy ReadinessGatesNotReady CreateContainerError RunContainerError
-        FailedCreate NotServed SourceFailed AuthServiceFailing HighErrorRate""",
+        FailedCreate NotServed SourceFailed AuthServiceFailing HighErrorRate ReleaseFailed""",
     "the user must choose between adding capacity and asking for less": """
         Unschedulable ClaimWaits MemoryPressure PIDPressure RuntimeSlow SlowDisk TooMuch NoRelay""",
     "the user must comply with a webhook or policy, or repair it": "FailedDelete FailedReconcile",
