@@ -28,7 +28,7 @@ from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.live import annotation, recorded_state, service_of
-from orchestr8.compose.objects import Notes, Object, label_value, object_name
+from orchestr8.compose.objects import Notes, Object, ingress_name, label_value, object_name
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.compose.pods import pod_groups
 from orchestr8.compose.project import Project
@@ -98,7 +98,7 @@ class _Converter:
         )
         self._written = replace(self._written, name=source.name)
         self._workloads = [each for each in request.live if each["kind"] in WORKLOAD_KINDS]
-        name = frontends.ingress_name(source.name)
+        name = ingress_name(source.name)
         own = (each for each in request.live if each["metadata"]["name"] == name and not service_of(each))
         self._site = {each["kind"]: each for each in own}
         self._outdated_imports: list[str] = []

@@ -23,7 +23,7 @@ from orchestr8.applications.update import writable_volumes
 from orchestr8.compose import values
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import annotation, service_of
-from orchestr8.compose.objects import Object, filled, labels, new_object, object_name
+from orchestr8.compose.objects import Object, filled, ingress_name, labels, new_object
 from orchestr8.compose.project import Project, Service
 from orchestr8.errors import BadRequest, Conflict
 
@@ -40,11 +40,6 @@ class Frontend:
     host: str
     service: str
     port: int
-
-
-def ingress_name(project: str) -> str:
-    """Return the name of the project's Ingress, and of its Service and NetworkPolicy."""
-    return object_name(project, "ingress")
 
 
 def backend_of(live: Object | None) -> str:

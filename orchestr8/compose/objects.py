@@ -39,6 +39,11 @@ def object_name(*parts: str) -> str:
     return name if len(name) <= _NAME_CHARS else f"{name[: _NAME_CHARS - _DIGEST_CHARS - 1]}-{digest(parts)}"
 
 
+def ingress_name(project: str) -> str:
+    """Return the name of the project's Ingress, and of its Service and NetworkPolicy."""
+    return object_name(project, "ingress")
+
+
 def label_value(name: str) -> str:
     """Return the name unchanged if it is a valid label value, or else a valid substitute."""
     return object_name(name, digest(name)) if syntax.label_value(name) else name

@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping
 
 from orchestr8.api.images.builds import ImageDetails
+from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.cli.builds.distribution import find_image_paths, stored_names
 from orchestr8.cli.builds.images import ImageBuild, has_earlier_build
@@ -13,7 +14,7 @@ from orchestr8.cli.builds.request import BuildRequest
 from orchestr8.cli.builds.secrets import check_secrets, read_secret_file
 from orchestr8.cli.deployment.origin import commit_id
 from orchestr8.cli.display import output
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.compose.builds import built_services, read_build, running_builds
 from orchestr8.compose.container import default_image
 from orchestr8.compose.files import VARIABLES
@@ -39,7 +40,7 @@ def services_without_image(objects: ProjectObjects, project: Project) -> list[st
     """Return the services that `up` must build even without --build."""
     if not (names := [name for name in built_services(project) if not project.all_services[name].get("image")]):
         return []
-    cluster, workloads = objects.cluster, objects.of_kinds(*WORKLOADS)
+    cluster, workloads = objects.cluster, objects.of_kinds(*WORKLOAD_KINDS)
     try:
         loaded = cluster.api.get(find_image_paths(cluster).images)["items"]
     except (Forbidden, NotFound):  # this user cannot build either

@@ -27,7 +27,7 @@ from orchestr8.cli.objects.compose_release import prepare_release, project_relea
 from orchestr8.compose import frontend as frontends
 from orchestr8.compose.builds import built_services
 from orchestr8.compose.files import Options, ProjectFiles
-from orchestr8.compose.objects import object_name
+from orchestr8.compose.objects import ingress_name, object_name
 from orchestr8.compose.project import Project, load_files, read_local
 from orchestr8.compose.storage import BindSources
 
@@ -104,16 +104,17 @@ def _load_project(directory: Path | None, options: ProjectOptions) -> Project:
 def _check_frontend(cluster: Cluster, project: Project, options: ProjectOptions) -> None:
     """Fail before a long upload. The leader chooses the frontend again."""
     service, port = options.service or project.settings.service, options.port or project.settings.port
-    own = read_objects(cluster, dict.fromkeys(("Service", "Ingress"), frontends.ingress_name(project.name)))
+    own = read_objects(cluster, dict.fromkeys(("Service", "Ingress"), ingress_name(project.name)))
     builds = any("build" in each for each in project.services.values())
     if options.host.main and not (own or builds or service) and (project.directory / "Dockerfile").is_file():
         # Such a Compose file often holds only a database for development, which must not get the host name.
         raise click.UsageError(
             "the Compose file does not build the Dockerfile: add --dockerfile Dockerfile or --service"
         )
-    if host := main_host(options.host, own.get("Ingress")):
+    hosts = frontends.with_file_hosts(options.host, project.settings, None)
+    if host := main_host(hosts, own.get("Ingress")):
         frontends.without_proxy_ports(
             project, frontends.choose_frontend(project, host, service, port, own.get("Service"))
         )
-    elif (options.service or options.port) and not project.settings.hosts:
+    elif options.service or options.port:
         raise click.UsageError("with a Compose file, --service and --port require --host")

@@ -114,7 +114,7 @@ class HttpsSite:
         return site_check.response_obstacle(report, ingress, self._results)
 
     def _server_error(self, report: Document) -> SiteObstacle | None:
-        error, hint = site_check.server_error(report, self._results), "fix the service, or give it a `healthcheck`"
+        error, hint = site_check.server_error(report, self._results), "orchestr8 status"
         return SiteObstacle(error, hint, _SERVER_ERROR_SECONDS) if error else None
 
     def _proxy_problems(self) -> Iterator[tuple[str, str]]:

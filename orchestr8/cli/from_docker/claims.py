@@ -13,10 +13,11 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import round_size
 from orchestr8.api.well_known import COPY_STATE, COPYING, PREFER_SNAPSHOTS, USED
 from orchestr8.applications.build_objects import RESTRICTED_CONTEXT
+from orchestr8.applications.plan import object_key
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
-from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
 from orchestr8.cli.objects.earlier_data import find_earlier_data
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.live import annotation
@@ -36,8 +37,8 @@ def claim_size(data_bytes: int) -> int:
 def find_existing(objects: ProjectObjects, names: Iterable[str]) -> dict[str, Object]:
     """Return the claims that an earlier attempt has left. Raises Failure if a claim has other data, or is in use."""
     found = {name: claim for name in names if (claim := objects.get(CLAIM, name)) is not None}
-    namespace, own = objects.cluster.namespace, set(map(key_of, objects.inspection_pods()))
-    pods = [each for each in objects.cluster.list(objects.resource("Pod"), namespace) if key_of(each) not in own]
+    namespace, own = objects.cluster.namespace, set(map(object_key, objects.inspection_pods()))
+    pods = [each for each in objects.cluster.list(objects.resource("Pod"), namespace) if object_key(each) not in own]
     for name, claim in found.items():
         if not annotation(claim, COPY_STATE):
             raise Failure(
@@ -47,7 +48,7 @@ def find_existing(objects: ProjectObjects, names: Iterable[str]) -> dict[str, Ob
                 _CONFLICT,
             )
         for pod in (each for each in pods if name in claims_in({"spec": {"template": each}})):
-            raise Failure(f"the pod {key_of(pod)[1]} uses the claim {name}", "delete that pod", _CONFLICT)
+            raise Failure(f"the pod {object_key(pod)[1]} uses the claim {name}", "delete that pod", _CONFLICT)
     return found
 
 
@@ -67,11 +68,11 @@ def report_retired(objects: ProjectObjects, deleted: Iterable[Object]) -> None:
                 progress.update("waiting for the node to move the earlier data to the trash")
                 time.sleep(5 * _POLL_SECONDS)
         where = f"is in the trash as {entry}" if entry else "has no trash ID yet (`volume list --deleted`)"
-        echo(f"the earlier data of the claim {key_of(claim)[1]} {where}")
+        echo(f"the earlier data of the claim {object_key(claim)[1]} {where}")
 
 
 def _find_trash_entry(objects: ProjectObjects, claim: Object) -> str:
-    places = find_earlier_data(objects.cluster, key_of(claim)[1], with_backups=False)
+    places = find_earlier_data(objects.cluster, object_key(claim)[1], with_backups=False)
     return next((each["source"] for each in places if each["volume"] == claim["spec"]["volumeName"]), "")
 
 
@@ -120,7 +121,7 @@ def release(objects: ProjectObjects) -> None:
     """Delete the idle pod, without waiting for it."""
     for pod in objects.inspection_pods():
         with contextlib.suppress(NotFound):
-            objects.cluster.api.request("DELETE", objects.cluster.path(objects.ref(*key_of(pod))))
+            objects.cluster.api.request("DELETE", objects.cluster.path(objects.ref(*object_key(pod))))
 
 
 def set_state(objects: ProjectObjects, names: Iterable[str], state: str | None) -> None:
@@ -146,9 +147,9 @@ def _directory_of(objects: ProjectObjects, name: str) -> Path:
     """Raises Failure for a volume that an administrator has created, which may hold other data."""
     claim = objects.cluster.get(objects.ref(CLAIM, name))
     volume = objects.cluster.get(objects.ref("PersistentVolume", claim["spec"]["volumeName"]))
-    if key_of(volume)[1] != f"pvc-{claim['metadata']['uid']}" or "local" not in volume["spec"]:
+    if object_key(volume)[1] != f"pvc-{claim['metadata']['uid']}" or "local" not in volume["spec"]:
         raise Failure(
-            f"the claim {name} was bound to the volume {key_of(volume)[1]}, which is not a new volume on this node",
+            f"the claim {name} was bound to the volume {object_key(volume)[1]}, which is not a new volume on this node",
             "reserve that volume for another claim, then run `orchestr8 compose down -v` and try again",
         )
     return Path(volume["spec"]["local"]["path"])

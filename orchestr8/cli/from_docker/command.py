@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from orchestr8.api.machinery.conditions import document_has_finished
+from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import NOT_FOUND, Failure, reporting_errors, require_root
@@ -21,7 +22,7 @@ from orchestr8.cli.from_docker.interruptions import (
 from orchestr8.cli.from_docker.journal import SwitchJournal, project_lock, read_journal
 from orchestr8.cli.from_docker.survey import TakeoverSurvey
 from orchestr8.cli.from_docker.takeover import Takeover
-from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
 from orchestr8.cli.objects.compose_status import show_pods
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.live import services_in
@@ -51,7 +52,7 @@ class MoveCommand:
         with self._settled() as earlier:
             if earlier is not None and earlier.stage == "moved":
                 with self._in_namespace(earlier.namespace):
-                    is_running = bool(self._objects.of_kinds(*WORKLOADS))
+                    is_running = bool(self._objects.of_kinds(*WORKLOAD_KINDS))
                     kept = [name for name in earlier.claims if self._objects.get(CLAIM, name)]
                 if is_running or kept:
                     self._report_moved(docker, earlier, [] if is_running else kept)

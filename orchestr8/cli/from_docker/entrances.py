@@ -17,6 +17,7 @@ import msgspec
 
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.applications import site_check
+from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.display import output
@@ -24,7 +25,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.from_docker.journal import SwitchJournal
 from orchestr8.cli.from_docker.routes import list_route_objects
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.cli.objects.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.delete import wait_for_deletion
@@ -76,7 +77,7 @@ def wait_for_listeners(
     objects: ProjectObjects, services: Sequence[Object], listening: ListeningPorts, deadline: float
 ) -> None:
     """Wait until the pods behind these Services accept connections on the ports on which they did in Docker."""
-    finders = [(each, PodProblemFinder(objects.cluster)) for each in objects.of_kinds(*WORKLOADS)]
+    finders = [(each, PodProblemFinder(objects.cluster)) for each in objects.of_kinds(*WORKLOAD_KINDS)]
 
     def find_obstacles() -> Iterator[str]:
         for workload, finder in finders:  # a service that starts slowly may crash after its release
@@ -101,9 +102,9 @@ def wait_until_published(
 ) -> None:
     def find_obstacles() -> Iterator[str]:
         for service in (each for each in entrances if each["spec"].get("type") == "LoadBalancer"):
-            status = objects.cluster.get(objects.ref(*key_of(service))).get("status", {})
+            status = objects.cluster.get(objects.ref(*object_key(service))).get("status", {})
             if not (addresses := [each["ip"] for each in status.get("loadBalancer", {}).get("ingress") or ()]):
-                yield f"the Service {key_of(service)[1]} has no address: another Service may have its ports"
+                yield f"the Service {object_key(service)[1]} has no address: another Service may have its ports"
             for port, _ in _open_ports(service, listening):
                 if not any(_accepts(address, port) for address in addresses):
                     yield f"the published port {port} does not accept connections"

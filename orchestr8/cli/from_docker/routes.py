@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from orchestr8.applications.plan import object_key
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects import files
-from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.client.manifests import Manifest
 from orchestr8.compose.from_docker import traefik
@@ -26,7 +27,7 @@ def list_route_objects(objects: ProjectObjects, project: str, kinds: Iterable[st
 
 def apply_all(objects: ProjectObjects, documents: Iterable[Object], *, dry_run: bool = False) -> None:
     for each in documents:
-        placed = files.place(objects.cluster, Manifest(" ".join(key_of(each)), each))
+        placed = files.place(objects.cluster, Manifest(" ".join(object_key(each)), each))
         result = apply_manifest(objects.cluster.api, placed, dry_run=dry_run)
         if not dry_run:
             echo(f"{placed.item.text} {result.verb}")
@@ -35,7 +36,7 @@ def apply_all(objects: ProjectObjects, documents: Iterable[Object], *, dry_run: 
 
 def validate_route_objects(objects: ProjectObjects, documents: Iterable[Object]) -> None:
     for each in documents:
-        live = objects.get(*key_of(each))
+        live = objects.get(*object_key(each))
         if live is not None and traefik.ROUTE_LABEL not in (live["metadata"].get("labels") or {}):
-            raise Failure(f"{' '.join(key_of(each))} already exists", "rename or delete that object", _CONFLICT)
+            raise Failure(f"{' '.join(object_key(each))} already exists", "rename or delete that object", _CONFLICT)
         apply_all(objects, [each], dry_run=True)

@@ -13,6 +13,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
 from orchestr8.api.well_known import COPY_STATE, HOSTNAME_LABEL, SPARE_DISK, USED
+from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -21,7 +22,7 @@ from orchestr8.cli.from_docker import claims, entrances
 from orchestr8.cli.from_docker.engine import EngineClient
 from orchestr8.cli.host.firewall.ports import firewall_without_ingress
 from orchestr8.cli.host.firewall.services import INGRESS_PORTS
-from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover
 from orchestr8.compose.from_docker.traefik_config import is_traefik
@@ -44,8 +45,8 @@ class TakeoverSurvey:
         self._objects, cluster = objects, objects.cluster
         inventory = docker.inventory(project.name)
         self.hostname, node = _find_this_node(objects)
-        self.node = key_of(node)[1]
-        if found := objects.of_kinds(*WORKLOADS):
+        self.node = object_key(node)[1]
+        if found := objects.of_kinds(*WORKLOAD_KINDS):
             raise Failure(
                 f"{project.name} already has services in namespace {cluster.namespace}: "
                 f"{', '.join(sorted(map(service_of, found)))}",
@@ -61,7 +62,7 @@ class TakeoverSurvey:
             proxy_ports=frozenset(ports if is_selected else ()),
             has_ingress=bool(ingress.get("enabled")),
             has_acme=bool((ingress.get("acme") or {}).get("directory")),
-            claims={key_of(each)[1]: service_of(each) for each in objects.of_kinds(CLAIM)},
+            claims={object_key(each)[1]: service_of(each) for each in objects.of_kinds(CLAIM)},
         )
         self.plan = plan_takeover(project, inventory, self.target)
         self.enables_ingress = bool(self.plan.routes) and not self.target.has_ingress
@@ -157,7 +158,7 @@ def _find_this_node(objects: ProjectObjects) -> tuple[str, Object]:
             "join Docker's host to the cluster with `orchestr8 join`, and use an administrator's kubeconfig there",
         )
     if not document_is_ready(node) or node.get("spec", {}).get("unschedulable"):
-        raise Failure(f"node {key_of(node)[1]} is not ready, or is cordoned", "orchestr8 status")
+        raise Failure(f"node {object_key(node)[1]} is not ready, or is cordoned", "orchestr8 status")
     return hostname, node
 
 

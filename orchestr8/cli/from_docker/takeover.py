@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 
 from orchestr8.api.well_known import USED
+from orchestr8.applications.plan import object_key
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.app_releases import preview_release, run_release
 from orchestr8.cli.display import output
@@ -21,7 +22,7 @@ from orchestr8.cli.from_docker.recovery import stop_containers
 from orchestr8.cli.from_docker.routes import apply_all, validate_route_objects
 from orchestr8.cli.from_docker.survey import TakeoverSurvey
 from orchestr8.cli.host.firewall.ports import open_ingress
-from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.cli.objects.compose_release import project_release
 from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_config import is_traefik
@@ -118,7 +119,7 @@ class Takeover:
             self._objects.delete(documents, time.monotonic() + self._seconds)
         claims.report_retired(self._objects, outdated)
         # An external volume's claim gets no labels, so that `down -v` keeps it, as Docker does.
-        labels = {key_of(each)[1]: each["metadata"]["labels"] for each in self._plan.conversion.claims}
+        labels = {object_key(each)[1]: each["metadata"]["labels"] for each in self._plan.conversion.claims}
         for name, size in survey.sizes.items():
             if name not in survey.existing or name in survey.outdated:
                 claims.create(self._objects, name, labels.get(name, {}), survey.node, size)

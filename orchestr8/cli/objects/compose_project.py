@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.client.resources import Resource
@@ -21,17 +22,12 @@ from orchestr8.compose.live import annotation
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, Object, label_value, object_name
 from orchestr8.errors import AlreadyExists, Forbidden, NotFound
 
-WORKLOADS = ("Deployment", "DaemonSet", "Job")
 CLAIM = "PersistentVolumeClaim"
 # In deletion order, so that a pod keeps its network policy and files until it has terminated.
-KINDS = (*WORKLOADS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
+KINDS = (*WORKLOAD_KINDS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
 # these identify a node
 _IDS = {"bootID": Path("/proc/sys/kernel/random/boot_id"), "machineID": Path("/etc/machine-id")}
 _INSPECTION_LABEL = "compose.orchestr8.io/inspection"  # on an inspection pod, which belongs to no service
-
-
-def key_of(document: Object) -> tuple[str, str]:
-    return document["kind"], document["metadata"]["name"]
 
 
 class ProjectObjects:
@@ -97,8 +93,8 @@ class ProjectObjects:
         documents = list(documents)
         for are_workloads in (True, False):
             deleted = []
-            for each in (each for each in documents if (each["kind"] in WORKLOADS) == are_workloads):
-                item, uid = self.ref(*key_of(each)), each["metadata"]["uid"]
+            for each in (each for each in documents if (each["kind"] in WORKLOAD_KINDS) == are_workloads):
+                item, uid = self.ref(*object_key(each)), each["metadata"]["uid"]
                 if not dry_run:
                     policy = "Foreground" if are_workloads else "Background"
                     options = {"propagationPolicy": policy, "preconditions": {"uid": uid}}
@@ -113,7 +109,7 @@ class ProjectObjects:
 
         The default is the node of the previous run, so that pods are never separated from their data.
         """
-        earlier = (annotation(each, BIND_NODE) for each in self.of_kinds(*WORKLOADS))
+        earlier = (annotation(each, BIND_NODE) for each in self.of_kinds(*WORKLOAD_KINDS))
         node = requested or next(filter(None, earlier), "") or self.this_node()
         if requested and requested != NO_NODE:
             with contextlib.suppress(Forbidden):

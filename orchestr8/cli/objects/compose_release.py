@@ -9,6 +9,7 @@ import click
 from msgspec.structs import replace
 
 from orchestr8.applications.objects import DeployOptions
+from orchestr8.applications.plan import object_key
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import PREVIEW_INLINE_BYTES, find_releasing_master, preview_release, unfinished_releases
@@ -21,7 +22,7 @@ from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.compose.bundle import pack
 from orchestr8.compose.objects import object_name
@@ -66,7 +67,7 @@ def show_preview(objects: ProjectObjects, sender: ChangeSender, request: Release
     plan = preview_release(objects.cluster, request)
     for step in plan.steps:
         if step.action != "delete" or not sender.has_format:
-            sender.show(objects.ref(*key_of(step.object)), as_manifest(step.object), _VERBS[step.action])
+            sender.show(objects.ref(*object_key(step.object)), as_manifest(step.object), _VERBS[step.action])
     if sender.is_dry:
         output.print_warnings(plan.warnings)
         click.echo(

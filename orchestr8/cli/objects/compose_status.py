@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 import click
 
 from orchestr8.api.well_known import ALL_PORTS
+from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.cli.display import output
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.compose.live import LiveContainer, annotation, containers_of, service_of, services_in
 from orchestr8.compose.objects import Object, label_value
 from orchestr8.errors import NotFound
@@ -29,7 +30,7 @@ def service_containers(objects: ProjectObjects, services: Sequence[str]) -> list
     if not services:
         return found
     # A finished service may have no pod left.
-    pods = (services_in(each["spec"]["template"]) for each in objects.of_kinds(*WORKLOADS))
+    pods = (services_in(each["spec"]["template"]) for each in objects.of_kinds(*WORKLOAD_KINDS))
     wanted = require_services(services, {each.service for each in found}.union(*pods))
     return [each for each in found if each.service in wanted]
 

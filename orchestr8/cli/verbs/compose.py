@@ -10,6 +10,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
+from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.app_releases import run_release
 from orchestr8.cli.builds.compose import build_request, services_without_image
@@ -18,7 +19,7 @@ from orchestr8.cli.deployment.branch import warn_if_following
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ProjectObjects
 from orchestr8.cli.objects.compose_release import cancel_releases, prepare_release, project_release, show_preview
 from orchestr8.cli.objects.compose_status import require_services, service_containers, show_pods
 from orchestr8.cli.options import option_value, with_cluster_options
@@ -333,7 +334,7 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
 
 def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list[Object]:
     """Return the objects of the given services, and of the services in their pods. Raises NotFound or BadRequest."""
-    pods = [services_in(each["spec"]["template"]) for each in documents if each["kind"] in WORKLOADS]
+    pods = [services_in(each["spec"]["template"]) for each in documents if each["kind"] in WORKLOAD_KINDS]
     wanted = require_services(services, {service_of(each) for each in documents}.union(*pods) - {""})
     for owner, *others in pods:
         if owner in wanted:

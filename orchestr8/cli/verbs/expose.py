@@ -22,7 +22,7 @@ from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
 from orchestr8.cli.objects.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.options import parse_map
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.compose.objects import object_name
+from orchestr8.compose.objects import ingress_name
 from orchestr8.errors import BadRequest, Conflict
 
 Document = dict[str, Any]
@@ -105,7 +105,7 @@ def _application_target(cluster: Cluster, app: LiveApplication, *, has_hosts: bo
     if not has_hosts or app.spec.source.compose is None:
         return cluster.get(app.main_workload(cluster))
     cluster.namespace = app.namespace
-    if found := read_objects(cluster, {"Service": object_name(app.given_name, "ingress")}):
+    if found := read_objects(cluster, {"Service": ingress_name(app.given_name)}):
         return found["Service"]
     raise BadRequest(
         f"app/{app.name} has no host name yet: give a Compose project its first with `orchestr8 deploy --host`"

@@ -39,7 +39,7 @@ from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
-from orchestr8.compose.objects import claims_in, object_name
+from orchestr8.compose.objects import claims_in, ingress_name
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.policy.host_names.records import read_records
@@ -84,7 +84,7 @@ class ObservedApplication(ApplicationMembers):
 
     @cached_property
     def spec(self) -> ApplicationSpec:
-        spec, site = ApplicationSpec(), object_name(self.name, "ingress") if self.project else self.name
+        spec, site = ApplicationSpec(), ingress_name(self.name) if self.project else self.name
         workloads = [codec.to_builtins(each) for each in self.workloads]
         if self.deployment is not None:
             claims, followers = ([*map(codec.to_builtins, each)] for each in (self.claims, self.followers))

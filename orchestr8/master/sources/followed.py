@@ -6,7 +6,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.compose.objects import PROJECT_LABEL, object_name
+from orchestr8.compose.objects import PROJECT_LABEL, ingress_name
 from orchestr8.errors import BadRequest
 from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.store.view import View
@@ -42,7 +42,7 @@ def project_images(view: View, namespace: str, name: str) -> set[str]:
 
 def served_hosts(view: View, namespace: str, name: str) -> list[str]:
     project = ApplicationMembers(view, namespace, name).project
-    ingress = view.get(Ingress, namespace, object_name(project, "ingress") if project else name)
+    ingress = view.get(Ingress, namespace, ingress_name(project) if project else name)
     if ingress is None or ingress.metadata.labels.get(PROJECT_LABEL, "") != project:
         return []
     return ingress_hosts(codec.to_builtins(ingress))

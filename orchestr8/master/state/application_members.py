@@ -26,7 +26,7 @@ from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.applications.variables import variable_references
 from orchestr8.compose.membership import application_of
-from orchestr8.compose.objects import PROJECT_LABEL, SERVICE_LABEL, object_name
+from orchestr8.compose.objects import PROJECT_LABEL, SERVICE_LABEL, ingress_name
 from orchestr8.store.view import View
 
 T = TypeVar("T", bound=Object)
@@ -60,7 +60,7 @@ class ApplicationMembers:
         if self.deployment is not None:
             return [self.deployment]
         found: list[Workload] = [*self.labelled(Deployment), *self.labelled(DaemonSet), *self.labelled(Job)]
-        service = self.view.get(Service, self.namespace, object_name(self.name, "ingress"))
+        service = self.view.get(Service, self.namespace, ingress_name(self.name))
         main = (service.spec.selector or {}).get(SERVICE_LABEL) if service else None
         own = (each for each in found if PROJECT_LABEL in each.metadata.labels)
         return sorted(own, key=lambda each: each.metadata.labels.get(SERVICE_LABEL) != main)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.compose.frontend import ingress_name
+from orchestr8.compose.objects import ingress_name
 from orchestr8.master.applications.planners.base import Planner, PlannerInputs
 from orchestr8.master.applications.planners.container import ContainerPlanner
 from orchestr8.master.applications.planners.database import DatabasePlanner
