@@ -1,4 +1,4 @@
-"""Application, which holds everything that `deploy` is told. Like Operation, it is a bundled custom kind."""
+"""Application, which holds every option of `deploy`. Like Operation, it is a bundled custom kind."""
 
 from __future__ import annotations
 

@@ -51,7 +51,7 @@ def application_definition() -> CustomResourceDefinition:
     parts = {"spec": ApplicationSpec, "status": ApplicationStatus}
     schema = {
         "type": "object",
-        "description": "An Application holds everything that `orchestr8 deploy` is told.",
+        "description": "An Application holds every option of `orchestr8 deploy`.",
         "required": ["spec"],
         "properties": {name: _schema(name, inspect.type_info(cls)) for name, cls in parts.items()},
     }

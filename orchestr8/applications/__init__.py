@@ -1,4 +1,4 @@
 """The requests, plans and objects of applications, their databases and their copies. Pure.
 
-The leader carries them out in master/applications/.
+The leader executes them in master/applications/.
 """

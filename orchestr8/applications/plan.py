@@ -1,4 +1,4 @@
-"""The ordered plan that a release carries out. An image, a Compose project and a database each produce one. Pure."""
+"""The ordered plan that a release executes. An image, a Compose project and a database each produce one. Pure."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from orchestr8.applications.objects import Document
 ObjectKey = tuple[str, str]  # a kind and a name
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 WORKLOAD_KINDS = ("Deployment", "DaemonSet", "Job")
+_VERBS = {"create": "created", "recreate": "created", "update": "configured", "keep": "unchanged", "delete": "deleted"}
 
 
 class Removal(msgspec.Struct, frozen=True):
@@ -54,7 +55,7 @@ class PlannedWorkload(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReleasePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The first six fields are in the order in which a release carries them out.
+    """The first six fields are in the order in which a release executes them.
 
     - ``files``: Secrets and ConfigMaps that are named after their content, so that creating them changes no pod.
     - ``stopped``: what must be gone before any workload starts.
@@ -110,6 +111,10 @@ class PreviewStep(msgspec.Struct):
     object: Document
     before: str = ""
     after: str = ""
+
+    @property
+    def verb(self) -> str:
+        return _VERBS[self.action]
 
 
 class ReleasePreview(msgspec.Struct):

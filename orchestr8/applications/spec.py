@@ -87,21 +87,21 @@ def container_spec(
 def deployed_source(origin: ApplicationOrigin | None, image: str, project: str) -> ApplicationSource:
     """Return the source of an application that follows no branch. After a rollback, the origin may be outdated."""
     origin = origin or ApplicationOrigin()
-    told = origin.source or ApplicationSource()
+    given = origin.source or ApplicationSource()
     is_built = _BUILT_IMAGE.fullmatch(image) or (origin.directory and image.startswith("localhost/"))
-    if not project and (told.image == image or not is_built):
+    if not project and (given.image == image or not is_built):
         return ApplicationSource(image=image)
     return ApplicationSource(
-        upload=told.upload or UploadSource(origin.directory, origin.repository),
-        build=told.build or (BuildOptions(origin.dockerfile) if origin.dockerfile else None),
-        compose=(told.compose or ComposeOptions(project)) if project else None,
+        upload=given.upload or UploadSource(origin.directory, origin.repository),
+        build=given.build or (BuildOptions(origin.dockerfile) if origin.dockerfile else None),
+        compose=(given.compose or ComposeOptions(project)) if project else None,
     )
 
 
 def with_branch(spec: ApplicationSpec, options: FollowRequest) -> ApplicationSpec:
-    at, build, told = options.location, options.build, options.release.source
+    at, build, given = options.location, options.build, options.release.source
     secrets = tuple(f"id={name},secret={each.secret},key={each.key}" for name, each in (build.secrets or {}).items())
-    args_secret = told.build.args_secret if told and told.build else ""
+    args_secret = given.build.args_secret if given and given.build else ""
     source = ApplicationSource(
         git=GitSource(at.url, at.branch or "", at.path or "", at.secret or "", at.every_seconds or 0),
         build=BuildOptions(build.dockerfile or "", build.target or "", args_secret, secrets),

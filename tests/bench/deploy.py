@@ -20,7 +20,7 @@ from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.images import archives
 from tests.cluster.lab import Lab, images
 
-TARGET_SECONDS = 5.0
+TARGET_SECONDS = 2.0
 BASE = "localhost/base:1"
 DOCKERFILE = f"""\
 FROM {BASE}

@@ -38,7 +38,6 @@ from orchestr8.errors import Invalid
 from orchestr8.manifests.export import as_manifest
 
 _ANY_PORT = 80
-_VERBS = {"create": "created", "update": "configured", "keep": "unchanged"}
 _FLAGS = {
     "databases": "database",
     "envFile": "env-file",
@@ -119,7 +118,7 @@ def _with_build(cluster: Cluster, request: ReleaseRequest, source: BuildRequest,
 def _print_preview(cluster: Cluster, sender: ChangeSender, request: ReleaseRequest) -> None:
     preview = preview_release(cluster, request)
     for step in preview.steps:
-        sender.show(reference(cluster, *object_key(step.object)), as_manifest(step.object), _VERBS[step.action])
+        sender.show(reference(cluster, *object_key(step.object)), as_manifest(step.object), step.verb)
     output.print_warnings(preview.warnings)
 
 

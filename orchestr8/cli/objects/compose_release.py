@@ -31,8 +31,6 @@ from orchestr8.compose.storage import BindSources
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.export import as_manifest
 
-_VERBS = {"create": "created", "recreate": "created", "update": "configured", "keep": "unchanged", "delete": "deleted"}
-
 
 def project_release(
     cluster: Cluster, project: Project, sources: BindSources, seconds: float, **fields: Any
@@ -67,7 +65,7 @@ def show_preview(objects: ProjectObjects, sender: ChangeSender, request: Release
     plan = preview_release(objects.cluster, request)
     for step in plan.steps:
         if step.action != "delete" or not sender.has_format:
-            sender.show(objects.ref(*object_key(step.object)), as_manifest(step.object), _VERBS[step.action])
+            sender.show(objects.ref(*object_key(step.object)), as_manifest(step.object), step.verb)
     if sender.is_dry:
         output.print_warnings(plan.warnings)
         click.echo(

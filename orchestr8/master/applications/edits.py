@@ -1,4 +1,4 @@
-"""Carry out the edits and deletions of Applications, as the users whom admission has recorded."""
+"""Execute the edits and deletions of Applications, as the users whom admission has recorded."""
 
 from __future__ import annotations
 

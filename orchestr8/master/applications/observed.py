@@ -112,7 +112,9 @@ class ObservedApplication(ApplicationMembers):
             urls=tuple(dict.fromkeys(self._urls())),
             health=health,
             message=message,
-            version=status.version if (self.unfinished and status.version) or not self.workloads else self._version(),
+            version=status.version
+            if not self.workloads or (status.version and self._may_run_earlier_version())
+            else self._version(),
             last_backup=self._last_backup(),
             workloads=tuple(map(_title, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),
@@ -122,6 +124,13 @@ class ObservedApplication(ApplicationMembers):
     @cached_property
     def _operations(self) -> list[Operation]:
         return operations_in(self.view, self.namespace)
+
+    def _may_run_earlier_version(self) -> bool:
+        main = self.workloads[0]
+        if self.unfinished or not isinstance(main, Deployment):
+            return bool(self.unfinished)
+        is_observed = main.status.observed_generation == main.metadata.generation
+        return not is_observed or (main.status.replicas or 0) > (main.status.updated_replicas or 0)
 
     def _version(self) -> str:
         return _version(self.workloads[0].metadata.annotations.get(CHANGE_CAUSE, ""), self.image)

@@ -1,4 +1,4 @@
-"""Record what `deploy` is told in the Application, in the transaction that starts its release. Pure."""
+"""Record the options of `deploy` in the Application, in the transaction that starts its release. Pure."""
 
 from __future__ import annotations
 

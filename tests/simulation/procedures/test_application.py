@@ -263,6 +263,10 @@ async def test_the_advice_after_a_failed_edit_and_a_second_deploy_works(tmp_path
             await released(cluster)
         assert (shop(cluster).spec.replicas, shop(cluster).spec.env) == (2, {})
 
+        await cluster.run(f"set image deploy/shop shop={cluster.push('registry.test/shop:bad', 'exit 1')}")
+        assert (await settled(cluster, "Degraded")).status.version == "shop:v1"
+        await cluster.run("rollout undo app/shop")
+
         await cluster.run("delete app shop")
         await cluster.run(deploy(cluster, "v2", "--volume /data --storage-class local"))
         await cluster.run("delete pvc shop-data --wait=false")
