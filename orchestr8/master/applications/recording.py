@@ -44,7 +44,7 @@ def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
     if options.origin and request.source:
         request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
     app = find_application(view, options.namespace, options.name)
-    if not (_is_recorded(request) and app and app.status.kept_options):
+    if not (_is_recorded(request) and request.source and app and app.status.kept_options):
         return request
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
     new, old = options.origin, kept.application.origin
@@ -72,7 +72,7 @@ def record_step(request: ReleaseRequest, uid: str, operation: Operation, view: V
     if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
         project = request.project.name if request.project else ""
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
-    if not seen.workloads:
+    if not seen.workloads and request.source:  # a form, or a client of version 0.2, sends all options each time
         plain = replace(options, is_image_loaded=False, architecture="", is_env_file_implied=False)
         first = ReleaseRequest(application=plain, release_command=request.release_command)
         kept = conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)
