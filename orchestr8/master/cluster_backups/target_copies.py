@@ -76,6 +76,8 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
             get_logger().warning("cannot copy backups", target=target.address, reason=problem)
             keeper.report_target(CopyStatus(target=target.address, problem=f"{target.address}: {problem}"))
             pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
+        elif problem is None:
+            continue
         else:
             keeper.report_target(CopyStatus(target=target.address, at=clock.now()))
             retry_seconds, keeper.uploaded_digest = 0.0, digest if leads else ""
@@ -86,15 +88,30 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
                     break
 
 
-async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str:
-    """Return why the copy failed, or ""."""
-    with trio.move_on_after(_COPY_SECONDS):
+async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str | None:
+    """Return why the copy failed, or "". Return None if it was abandoned because the target has changed."""
+    target = read_target(keeper.store.view())
+    problem: str | None = f"the copy did not finish within {_COPY_SECONDS / 60:.0f} minutes"
+
+    async def copy() -> None:
+        nonlocal problem
         try:
             await _copy(keeper, is_outdated=is_outdated)
+            problem = ""
         except (Orchestr8Error, OSError) as error:
-            return str(error)
-        return ""
-    return f"the copy did not finish within {_COPY_SECONDS / 60:.0f} minutes"
+            problem = str(error)
+        scope.cancel()
+
+    with trio.move_on_after(_COPY_SECONDS) as scope:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(copy)
+            # Only one upload runs at a time, so one to a target that is gone would keep the next from being set.
+            while True:
+                await trio.sleep(_POLL_SECONDS)
+                if read_target(keeper.store.view()) != target:
+                    problem = None
+                    scope.cancel()
+    return problem
 
 
 async def _copy(keeper: BackupManager, *, is_outdated: bool) -> None:
