@@ -74,7 +74,6 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "master.storage.trash.survey",
     ),
     ("Application.ops.orchestr8.io",): (
-        "compose.membership",
         "master.applications.edits",
         "master.applications.reconcile",
         "master.sources.followed",
@@ -99,7 +98,6 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
 }
 # These serve requests, or background work that is not urgent.
 ON_DEMAND = (
-    "api.application_definition",
     "api.custom.rule_costs",
     "api.custom.structural",
     "api.machinery.jsonpath",
