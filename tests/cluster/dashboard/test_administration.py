@@ -128,4 +128,4 @@ def test_restricted_users_are_told_what_they_lack(visit):
     member.page.get_by_label("Host name").fill("restricted.test")
     expect(button(member.page, "Deploy")).to_have_count(0)
     button(member.page, "Preview").click()
-    expect(member.page.get_by_role("alert")).to_contain_text("Ask an administrator to enable it")
+    expect(member.page.get_by_role("alert")).to_contain_text("permission to enable it: ask an administrator")
