@@ -181,7 +181,7 @@ class _Release:
         if any(object_key(each) not in self._writer.written for each in plan.site):
             await self._writer.write(lambda plan: plan.site)
         for each in plan.workloads:
-            self._run.print(RESULT, self._describe(each, ready[each.key]))
+            self._waiter.report(self._describe(each, ready[each.key]))
         for database in state.databases:
             await warn_about_database(session, database.name, state)
         main = ready.get(plan.main_key)

@@ -10,6 +10,7 @@ import trio
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.operation import RESULT
 from orchestr8.api.pods.pod import ContainerStatus, Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
@@ -48,11 +49,20 @@ class WorkloadWaiter:
         self._tolerates_crashes = up is not None and not up.docker_host  # as in Docker
         self._restarted = [key for key in restarted if key in self._planned]
         self._running_since: dict[tuple[str, str, int], float] = {}
+        self._reported: set[str] = set()
+
+    def report(self, line: str) -> None:
+        """Print a result once, although several services may have waited for it."""
+        if line not in self._reported:
+            self._reported.add(line)
+            self._session.run.print(RESULT, line)
 
     async def wait_for_dependencies(self, workload: PlannedWorkload) -> None:
         for each in workload.depends_on:
             try:
-                await self.wait(each.workload, each.condition, each.container)
+                reached = await self.wait(each.workload, each.condition, each.container)
+                if each.condition != STARTED and _is_complete(reached):
+                    self.report(describe_rollout(reached))
             except OperationFailed as error:
                 if each.is_required:
                     cause = f"it depends on {each.title}: {error.message}"

@@ -83,6 +83,7 @@ class ReleasedShop(OperatedApp):
 
     async def release(self, image, command="", **application):
         body = {"application": {"name": "shop", "image": image, "port": 80, **application}, "releaseCommand": command}
+        body["source"] = {"image": image}
         response = await self.call("POST", "/orchestr8/v1/app-releases/default", body | {"timeoutSeconds": 20})
         return [json.loads(each) for each in response.body.splitlines()]
 
