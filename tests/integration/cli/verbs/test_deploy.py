@@ -117,7 +117,10 @@ def test_expose_adds_a_name_to_an_application(admin: Cli, tmp_path: Path, is_pro
     (tmp_path / "compose.yaml").write_text("services: {web: {image: web, expose: [80], deploy: {replicas: 0}}}")
     name, source = ("project", tmp_path) if is_project else ("single", "--image web --port 80")
     for line in (f"deploy {source} --name {name} --host {name}.example", f"expose app/{name} --host {name}.test"):
-        admin(f"{line} -n {name} {NO_WAIT}")
+        if is_project and line.startswith("deploy"):  # its Ingress follows the rollout, which needs no pod
+            admin.ok(f"{line} -n {name}")
+        else:
+            admin(f"{line} -n {name} {NO_WAIT}")
         host, query = line.split()[-1], f"get app {name} -n {name} -o jsonpath={{.spec.hosts}}"
         hosts = until(
             "the name is listed", lambda query=query: admin(query).output, holds=lambda text, host=host: host in text
