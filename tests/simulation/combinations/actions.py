@@ -159,6 +159,7 @@ async def apply_app(owner: Owner, app: str, change: str) -> None:
             return
         while not await owner.wait_until(find_release, 15) and owner.unfinished():
             pass
+        await owner.wait_until(find_release, 5)  # the operation that it waited for may have only just ended
         if (release := find_release()) is not None:
             await _follow(owner, release, version)
         elif not (owner.has_cancelled or owner.site(app).is_deleted or owner.images.newest(app) is not version):
