@@ -57,7 +57,7 @@ def record_images(objects: ProjectObjects, project: str, images: Mapping[str, Im
 
 
 def allow_start(objects: ProjectObjects, project: str, is_allowed: bool) -> None:
-    """Tell the leader whether it may begin the move's release."""
+    """Record whether the leader may begin the move's release."""
     with contextlib.suppress(NotFound):  # without the record, it may not
         _patch_record(objects, project, {"metadata": {"annotations": {DOCKER_STOPPED: "true" if is_allowed else None}}})
 
