@@ -10,8 +10,9 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.storage import backup_policy
 from orchestr8.api.storage.growth import round_size
 from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT
-from orchestr8.applications.databases.engines import ENGINES, POSTGRES, SUPERUSER_OPTIONS
+from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.databases.objects import VOLUME, Database, claim_volume, server_container
+from orchestr8.applications.databases.postgres_scripts import SUPERUSER_OPTIONS
 from orchestr8.applications.databases.restore import COPY_DATABASE, OBSTACLES
 from orchestr8.applications.databases.scratch import on_node, scratch_container, scratch_pod
 from orchestr8.applications.objects import Document
