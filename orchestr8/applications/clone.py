@@ -111,9 +111,18 @@ def plan_clone(documents: Sequence[Document], options: CloneOptions) -> ClonePla
                 f"{name} cannot be copied safely: {error.message}. To leave it out: orchestr8 annotate {name} "
                 f"-n {options.source} {SKIP}=true"
             ) from error
+    notes += [_describe_stopped(each, options) for each in objects if each.get("spec", {}).get("replicas") == 0]
     # Limits must precede the pods whose defaults they set.
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
     return ClonePlan(objects, hosts, notes, use_copy_hosts(objects, hosts))
+
+
+def _describe_stopped(workload: Document, options: CloneOptions) -> str:
+    name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
+    return (
+        f"{name} is scaled to zero, so it does not run in the copy either. "
+        f"To start it: orchestr8 scale {name} --replicas 1 -n {options.copy}"
+    )
 
 
 def confine_released(documents: list[Document], source: str, name: str, hosts: Mapping[str, str]) -> list[Document]:

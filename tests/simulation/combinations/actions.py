@@ -350,6 +350,9 @@ async def clone(owner: Owner, fate: str) -> None:
     result = await owner.expect(f"clone {NAMESPACE} {copy.namespace} --host {copy.host}", has_every_write)
     if not result.exit_code:
         owner.add_site(copy)
+        for line in re.findall(r"To start it: orchestr8 (scale .*)", result.output):  # it inherited an order to stop
+            with owner.excusing(lambda site, outcome: site is copy):
+                await owner.insist(line)
     if fate == "delete" or result.exit_code:
         await trio.sleep(5)
         copy.is_deleted = True
