@@ -359,6 +359,9 @@ def duration_seconds(text: str) -> float:
     """Parse ``90``, ``5m`` or ``1d12h``: unlike the API, options accept days and bare seconds. Raises Failure."""
     if not re.fullmatch(f"(?:{_DURATION_PART})*", text):
         raise Failure(f"{text!r} is not a duration: write 90s, 5m or 1h30m", exit_code=2)
+    if found := re.search(r"([hd])[\d.]+\Z", text):
+        meant = text + ("m" if found[1] == "h" else "h")
+        raise Failure(f"{text!r} is not a duration: its last number needs a unit, as in {meant}", exit_code=2)
     return sum((float(number) * _UNITS[unit] for number, unit in re.findall(_DURATION_PART, text)), 0.0)
 
 

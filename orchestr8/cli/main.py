@@ -11,7 +11,7 @@ import click
 
 from orchestr8 import __version__
 from orchestr8.cli.display.help_text import ExampleFormatter
-from orchestr8.cli.options import normalize_arguments, with_cluster_options
+from orchestr8.cli.options import normalize_arguments, refuse_repeated_options, with_cluster_options
 from orchestr8.util.terminal_text import guard_terminals
 
 click.Context.formatter_class = ExampleFormatter  # every command creates its own context
@@ -138,7 +138,10 @@ class LazyGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if (verb := " ".join(args[:2])) in _KUBECTL_ONLY and not ctx.resilient_parsing:
             raise click.UsageError(_unknown_command_message(verb), ctx)
-        return super().parse_args(ctx, list(normalize_arguments(self, args)))
+        args = list(normalize_arguments(self, args))
+        if not ctx.resilient_parsing:
+            refuse_repeated_options(self, args)
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(VERBS)

@@ -6,6 +6,7 @@ too: ``-o=json``, ``--wait=false``, ``--all-namespaces=true``.
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
@@ -17,6 +18,17 @@ from orchestr8.errors import BadRequest
 F = TypeVar("F", bound=Callable[..., Any])
 CLUSTER_OPTIONS = ("namespace", "context", "kubeconfig", "user", "groups")
 _TRUE, _FALSE = ("true", "t", "1"), ("false", "f", "0")
+# In these commands, the last value of a repeated option wins, as it does in kubectl.
+_KUBECTL_COMMANDS = {
+    *("annotate", "api-resources", "api-versions", "apply", "attach", "autoscale", "cordon", "cp", "create", "debug"),
+    *("delete", "describe", "diff", "drain", "edit", "events", "exec", "explain", "expose", "get", "kubectl", "label"),
+    *("logs", "patch", "port-forward", "replace", "run", "scale", "taint", "top", "uncordon", "version", "wait"),
+    *("auth can-i", "auth whoami", "certificate approve", "certificate deny", "cert approve", "cert deny"),
+    *("rollout history", "rollout pause", "rollout restart", "rollout resume", "rollout status", "rollout undo"),
+    *("set env", "set image", "set resources", "set serviceaccount"),
+}
+_UNLIKE_KUBECTL = ("--grep", "--level", "--to-point", "--address")  # kubectl lacks these, or uses every value
+_OVERRIDABLE = ("--timeout", "--log-level")  # nothing is lost when a script's default is overridden
 
 
 def with_cluster_options(*, hidden: bool = False) -> Callable[[F], F]:
@@ -123,6 +135,38 @@ def _take_value(words: Iterator[str]) -> Iterator[str]:
     for word in words:
         yield word
         return
+
+
+def refuse_repeated_options(root: click.Command, args: Sequence[str]) -> None:
+    """Raise UsageError if an option that takes one value has several, of which click would keep only the last.
+
+    An option after a command still overrides the same option before it, which a shell alias may have set.
+    """
+    command: click.Command | None = root
+    path: list[str] = []
+    repeated: list[str] = []
+    while command is not None:
+        context = click.Context(command, resilient_parsing=True, **command.context_settings)
+        flags, args = _find_repeated_options(context, args)
+        repeated += flags
+        if not (args and isinstance(command, click.Group)):
+            break
+        path.append(args[0])
+        command, args = command.get_command(context, args[0]), args[1:]
+    copies_kubectl = any(" ".join(path[:length]) in _KUBECTL_COMMANDS for length in (1, 2))
+    for flag in repeated:
+        if flag in _UNLIKE_KUBECTL or not (copies_kubectl or flag in _OVERRIDABLE):
+            raise click.UsageError(f"{flag} takes one value, but was given different ones: pass it once")
+
+
+def _find_repeated_options(context: click.Context, args: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return the single-valued options that have different values, and the arguments that are not options."""
+    options = [copy.copy(each) for each in context.command.params if isinstance(each, click.Option)]
+    single = [each for each in options if not (each.multiple or each.is_flag or each.count)]
+    for option in single:
+        option.multiple = True
+    values, rest, _ = click.Command(None, params=[*options]).make_parser(context).parse_args([*args])
+    return [max(each.opts, key=len) for each in single if len(set(values.get(each.name or "", ()))) > 1], rest
 
 
 class KeyValueChanges(NamedTuple):

@@ -4,7 +4,7 @@ import pytest
 
 from orchestr8 import config
 from orchestr8.api.cluster.dns_settings import parse_server
-from orchestr8.api.machinery.durations import parse_seconds
+from orchestr8.api.machinery.durations import parse_seconds, split_duration
 from orchestr8.api.pods.container import Container, SecurityContext
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.cli.cluster import duration_seconds
@@ -64,3 +64,10 @@ def test_a_malformed_option_duration_is_a_usage_error(text):
 def test_settings_reject_the_durations_that_released_workers_reject(text):
     with pytest.raises(ValueError, match="is not a duration"):
         parse_seconds(text)
+
+
+@pytest.mark.parametrize(("text", "meant"), [("1h30", "1h30m"), ("1d12", "1d12h"), ("1d2h.5", "1d2h.5m")])
+def test_a_number_after_hours_or_days_needs_a_unit(text, meant):
+    with pytest.raises(Failure, match=f"needs a unit, as in {meant}"):
+        duration_seconds(text)
+    assert split_duration(text) is None  # the parser of settings, Compose files and CEL

@@ -63,8 +63,11 @@ class WeeklyWindow(NamedTuple):
         return WindowOpening(start, end if end > start else start + length)
 
 
-def parse_window(text: str) -> WeeklyWindow:
-    """Parse days and a range of times. A range that passes midnight ends on the next day. Raises ValueError."""
+def parse_window(text: str, *, is_new: bool = False) -> WeeklyWindow:
+    """Parse days and a range of times. A range that passes midnight ends on the next day. Raises ValueError.
+
+    A new window may not look like a 12-hour clock without am and pm. A stored window keeps its meaning.
+    """
     plain = re.sub(r" ?(?:[-\u2013\u2014]|\.\.|\bto\b|\buntil\b) ?", "-", " ".join(text.lower().split()))
     if len(text) > _TEXT_CHARS or not (found := _WINDOW.fullmatch(plain)):
         raise ValueError(_EXAMPLES)
@@ -78,6 +81,9 @@ def parse_window(text: str) -> WeeklyWindow:
     start, end = _parse_time(*first), _parse_time(*last)
     if start in (end, _DAY_MINUTES):
         raise ValueError("the window must start before 24:00, and end at another time")
+    if is_new and not (last[2] or end_day) and len(last[0]) == 1 and 60 <= end < start < 13 * 60:
+        same_day, next_day = (WeeklyWindow(days, start, each) for each in (end + 12 * 60, end))
+        raise ValueError(f"the end is ambiguous: write '{same_day}', or '{next_day}' to end on the next day")
     if end_day and days != {(_parse_day(end_day) - (end < start)) % 7}:
         raise ValueError("a window must end within 24 hours: list several days instead, as in 'Sat,Sun 03:00-05:00'")
     return WeeklyWindow(days, start, end)

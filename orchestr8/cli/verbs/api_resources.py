@@ -37,7 +37,7 @@ Examples:
     metavar="true|false",
     help="Show only namespaced (true) or cluster-scoped (false) resources.",
 )
-@click.option("--verbs", default="", metavar="VERBS", help="Show only resources that support all of these verbs.")
+@click.option("--verbs", multiple=True, metavar="VERBS", help="Show only resources that support all of these verbs.")
 @click.option("--sort-by", type=click.Choice(("name", "kind")), help="Sort by name or kind; default: by group.")
 @click.option("-o", "--output", "output_format", type=click.Choice(("wide", "name")), help="Output format.")
 @click.option("--no-headers", is_flag=True, help="Do not print column headers.")
@@ -46,13 +46,13 @@ def api_resources(
     cluster: Cluster,
     api_group: str | None,
     namespaced: bool | None,
-    verbs: str,
+    verbs: tuple[str, ...],
     sort_by: str | None,
     output_format: str | None,
     no_headers: bool,
 ) -> None:
     """List the API resources that the cluster supports."""
-    required_verbs = {verb for verb in verbs.split(",") if verb}
+    required_verbs = {verb for verb in ",".join(verbs).split(",") if verb}
     preferred = {(each.group, each.plural): each for each in reversed(cluster.catalogue(fresh=True).resources)}
     resources = [
         each

@@ -70,7 +70,7 @@ def set_(
     from orchestr8.api.cluster.maintenance_settings import parse_window, window_zone
 
     try:
-        text = str(parse_window(" ".join(window)))
+        text = str(parse_window(" ".join(window), is_new=True))
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="WINDOW") from None
     if timezone is not None:

@@ -87,7 +87,7 @@ Examples:
 @click.option(
     "--from", "source", metavar="cm/NAME|secret/NAME", help="Set a variable for each key of this ConfigMap or Secret."
 )
-@click.option("--keys", metavar="KEYS", help="Use only these keys.")
+@click.option("--keys", multiple=True, metavar="KEYS", help="Use only these keys.")
 @click.option("--prefix", default="", metavar="TEXT", help="Prefix for the names of the variables.")
 @click.option("--overwrite/--no-overwrite", default=True, help="Replace existing variables.")
 @click.option("--list", "listing", is_flag=True, help="Print the variables.")
@@ -100,7 +100,7 @@ def env(
     containers: str,
     more: tuple[str, ...],
     source: str | None,
-    keys: str | None,
+    keys: tuple[str, ...],
     prefix: str,
     overwrite: bool,
     listing: bool,
@@ -122,7 +122,7 @@ def env(
         return
     variables: dict[str, Any] = {name: {"value": value, "valueFrom": None} for name, value in change.assigned.items()}
     if source:
-        variables |= _variables_from(cluster, source, keys.split(",") if keys else None)
+        variables |= _variables_from(cluster, source, ",".join(keys).split(",") if any(keys) else None)
     new_variables = {prefix + name: value for name, value in variables.items()}
     if not new_variables and not change.removed:
         raise BadRequest("specify the variables to change: NAME=VALUE, NAME- or --from=cm/NAME")

@@ -28,7 +28,7 @@ from tests.support.apiserver.local_api import Api
     ],
 )
 def test_spellings(text, normal):
-    assert str(parse_window(text)) == normal
+    assert str(parse_window(text, is_new=True)) == normal
     assert parse_window(normal) == parse_window(text)
 
 
@@ -81,3 +81,11 @@ async def test_the_api_names_an_invalid_field(field, text):
     settings = {"metadata": {"name": "cluster"}, "spec": {"maintenance": {field: text}}}
     answer = await Api().call("POST", "/apis/orchestr8.io/v1/clustersettings", settings)
     assert answer.status == 422 and f"spec.maintenance.{field}" in answer.value["message"]
+
+
+def test_a_new_window_across_noon_must_say_when_it_ends():
+    with pytest.raises(ValueError, match="write 'Mon 12:30-13:30', or 'Mon 12:30-01:30' to end on the next day"):
+        parse_window("Mon 12:30-1:30", is_new=True)
+    for text in ("Mon 12:30-01:30", "Mon 12:30pm-1:30am", "Mon 12:30 - Tue 1:30"):
+        assert parse_window(text, is_new=True) == parse_window("Mon 12:30-1:30")
+    assert str(parse_window("Mon 23-1", is_new=True)) == "Mon 23:00-01:00"
