@@ -13,7 +13,7 @@ from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, split_lines, with_cluster, with_stale_option
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure, failure
+from orchestr8.cli.failures import NOT_FOUND, Failure, failure
 from orchestr8.cli.objects.merged_logs import open_merged, print_merged
 from orchestr8.cli.objects.pods import Pod, current_pods, find_pods, selector_of, with_pod_timeout_option
 from orchestr8.cli.transport.http import ApiClient
@@ -178,7 +178,15 @@ def _select_pods(
         kind = resource.kind
         if kind == "CronJob" or (kind == "Pod" and deleted):
             return {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}, None
-        pods, named = find_pods(cluster, what)
+        try:
+            pods, named = find_pods(cluster, what)
+        except NotFound as error:
+            if not deleted:
+                raise
+            if kind == "Job":
+                return {"selector": f"job-name={name}"}, None
+            by_label = f"orchestr8 logs -l LABELS --deleted -n {cluster.namespace}"
+            raise Failure(error.message, f"select its pods by their labels: {by_label}", NOT_FOUND) from error
         choice = {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}
         if kind not in ("Pod", *WORKLOAD_KINDS):
             choice = {"selector": selector_of(named)}

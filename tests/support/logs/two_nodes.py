@@ -74,9 +74,10 @@ class Site:
 
     async def start(self, name: str, node: str, script: str, app: str = "web", **spec: Any) -> Pod:
         """Run a pod, and return when its container has started."""
+        labels = spec.pop("labels", {"app": app})
         log_pod = pod(name, containers=spec.pop("containers", (container(script=script),)), **spec)
         now = self.clock.now().replace(microsecond=0)
-        meta = msgspec.structs.replace(log_pod.metadata, labels={"app": app}, creation_timestamp=now)
+        meta = msgspec.structs.replace(log_pod.metadata, labels=labels, creation_timestamp=now)
         log_pod, cluster = msgspec.structs.replace(log_pod, metadata=meta), self.worlds[node].cluster
         cluster.put(log_pod)
         self.api.store.put(msgspec.structs.replace(log_pod, spec=msgspec.structs.replace(log_pod.spec, node_name=node)))

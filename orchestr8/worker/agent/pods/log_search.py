@@ -77,6 +77,8 @@ class _Search:
         self._search = search
         self._stream = stream
         self._is_wanted = search.pod_filter()
+        # If a pod's default container has no log, as after an init container has failed, the other logs are shown.
+        self._falls_back = search.deleted and not (search.container or search.all_containers)
         self._merger = LogMerger(hold_seconds=0.0)  # the master does the buffering
         self._known: set[str] = set()  # IDs of containers that are being read, were read, or were skipped
 
@@ -115,9 +117,12 @@ class _Search:
             is_here = task.name.namespace == search.namespace and not task.is_abandoned
             if is_here and self._is_wanted(task.name.name, pod.metadata.labels):
                 default = default_container(pod)
-                yield from (
-                    (task, each.name) for each in pod.spec.all_containers if search.wants_container(each.name, default)
-                )
+                names = [each.name for each in pod.spec.all_containers if search.wants_container(each.name, default)]
+                if self._falls_back and not _started_attempts(task, default):
+                    names = [
+                        each.name for each in pod.spec.all_containers if _started_attempts(task, each.name)
+                    ] or names
+                yield from ((task, name) for name in names)
 
     def _initial_logs(self, notes: list[LogNote]) -> Iterator[_Log]:
         search = self._search
@@ -150,11 +155,13 @@ class _Search:
         kept = await self._deleted.in_namespace(search.namespace_uid)
         readable = {task.name.uid for task, _ in self._containers() if task.observed.containers}
         pods: dict[str, _KeptContainers] = {}
+        with_default_log = {run[0].uid for run in kept if run[0].container == run[0].default_container}
         skips_earlier_runs = False
         for run in kept:
             part = run[0]
             is_wanted = part.uid not in readable and self._is_wanted(part.name, part.labels)
-            if is_wanted and search.wants_container(part.container, part.default_container):
+            is_fallback = self._falls_back and part.uid not in with_default_log
+            if is_wanted and (is_fallback or search.wants_container(part.container, part.default_container)):
                 if part.previous == search.previous:
                     pods.setdefault(part.uid, {}).setdefault(part.container, []).extend(run)
                 skips_earlier_runs |= part.previous and not search.previous

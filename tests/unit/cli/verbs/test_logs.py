@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from orchestr8.cli.display.usage_history import sparkline
 from orchestr8.cli.main import main
+from tests.support.agent.world import container
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.logs.two_nodes import site
 
@@ -84,3 +85,16 @@ def test_older_master_without_search_or_history_suggests_an_upgrade(cli):
 
 def test_sparkline_distinguishes_zero_from_missing_data():
     assert sparkline([None, 0, 1, 2]) == "·▁▅█"
+
+
+async def test_deleted_finds_a_failed_init_container(tmp_path):
+    async with site() as s, typed(s, tmp_path) as cli:
+        init = (container("wait", script="echo no database; exit 1"),)
+        pod = await s.start("a", "w1", "", labels={"job-name": "migrate"}, init_containers=init, restart_policy="Never")
+        assert (await cli("logs -l job-name=migrate --deleted")).output == "[a/wait] no database\n"
+        await s.delete(pod)
+        for what in ("job/migrate", "-l job-name=migrate", "a --prefix"):
+            assert (await cli(f"logs {what} --deleted")).output == "[a/wait] no database\n"
+        assert (await cli("logs a -c main --deleted")).exit_code == 3
+        gone = await cli("logs deploy/web --deleted")
+        assert gone.exit_code == 3 and "orchestr8 logs -l LABELS --deleted -n default" in gone.output
