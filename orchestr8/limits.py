@@ -33,6 +33,7 @@ RPC_ANONYMOUS_SECONDS = 30  # a peer without a certificate has this long to join
 
 # -- the HTTP API -----------------------------------------------------------------------------------
 HTTP_BODY_BYTES = 3 * MIB  # 413 above this, as in Kubernetes
+GIT_WEBHOOK_BODY_BYTES = 25 * MIB  # GitHub's limit; the body is discarded as it arrives
 HTTP_HEADER_BYTES = 64 * KIB
 HTTP_HEADER_SECONDS = 10  # deadline for the TLS handshake and the headers (against slowloris)
 HTTP_WRITE_SECONDS = 30  # a client that stops reading is disconnected

@@ -165,7 +165,7 @@ def _source_problems(spec: ApplicationSpec) -> Iterator[tuple[str, str]]:
     try:
         if source.git:
             if not re.match(r"(https?://|ssh://([^/@:]+@)?)[^/@]+/|[^/@:]+@[^/]+:", source.git.url):
-                yield "spec.source.git.url", "must be an HTTPS or SSH URL without credentials: put those in a Secret"
+                yield "spec.source.git.url", "must be an SSH URL, or HTTPS without NAME@: put credentials in a Secret"
             follow_request(spec, ReleaseRequest(application=DeployOptions(name="", image="")), None)
         elif source.image:
             parse(source.image)

@@ -17,12 +17,12 @@ from orchestr8.pki import ca, certificates
 class Repository:
     """A test repository. ``login`` is the required ``user:password``, and ``answer`` overrides Git's responses."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, object_format="sha1"):
         self.directory = directory / "shop.git"
         self.url, self.authority_pem, self.login, self.answer, self.requests = "", b"", "", None, []
         self.environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "GIT_CONFIG_NOSYSTEM": "1"}
         self.directory.mkdir()
-        self.git("init", "-q", "-b", "main")
+        self.git("init", "-q", "-b", "main", f"--object-format={object_format}")
 
     def git(self, *words):
         who = ("-c", "user.name=Ann", "-c", "user.email=ann@example.com")
@@ -49,6 +49,12 @@ class _Handler(BaseHTTPRequestHandler):
         repository.requests.append(self.path)
         if repository.answer is not None:
             repository.answer(self)
+            return
+        if self.path.startswith("/shop/info/"):  # as GitLab does
+            self.send_response(301)
+            self.send_header("Location", self.path.replace("/shop/", "/shop.git/"))
+            self.send_header("content-length", 0)
+            self.end_headers()
             return
         wanted = f"Basic {base64.b64encode(repository.login.encode()).decode()}"
         if repository.login and self.headers["authorization"] != wanted:
@@ -84,14 +90,22 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def git_server(directory, *, tls=False, host="127.0.0.1", name="", inside=lambda make, *arguments: make(*arguments)):
+def git_server(
+    directory,
+    *,
+    tls=False,
+    host="127.0.0.1",
+    name="",
+    object_format="sha1",
+    inside=lambda make, *arguments: make(*arguments),
+):
     """Yield an empty repository.
 
     ``inside`` opens the socket, and may do so in another network namespace. ``name`` replaces the address in the URL
     and in the certificate.
     """
     name = name or host
-    repository = Repository(directory)
+    repository = Repository(directory, object_format)
     with inside(ThreadingHTTPServer, (host, 0), _Handler) as server:
         server.repository = repository
         server.handle_error = lambda *_: None  # clients are killed on purpose

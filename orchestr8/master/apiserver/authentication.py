@@ -44,6 +44,8 @@ def authenticate(
     header = request.headers.get("authorization", "")
     if "origin" in request.headers:
         _check_origin(request)
+    if is_git_webhook(request):
+        return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     if header:
         scheme, _, token = header.partition(" ")
         if scheme == SESSION:
@@ -62,9 +64,14 @@ def authenticate(
         return with_default_group(Identity(name, groups))
     if request.certificate is None and request.path in _PUBLIC_PATHS and request.method in ("GET", "HEAD"):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
-    if is_dashboard_path(request.path) or request.path.startswith(WAKE_PATH):
+    if is_dashboard_path(request.path):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     raise Unauthenticated("Unauthorized")
+
+
+def is_git_webhook(request: Request) -> bool:
+    """A git webhook has its token in the URL. Other credentials, such as Gitea's Authorization header, are ignored."""
+    return request.path.startswith(WAKE_PATH)
 
 
 def is_dashboard_path(path: str) -> bool:

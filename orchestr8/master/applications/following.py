@@ -43,6 +43,7 @@ _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
 
 async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowRequest) -> dict[str, Any]:
     """Store the source, and return it as the route for sources does."""
+    request = replace(request, location=replace(request.location, url=record.without_user_name(request.location.url)))
     app, given = request.release.application, request.release
     check_may_build(user, deps.store.view(), app.namespace)
     if app.image or given.build or given.details or given.project or given.database:
@@ -70,7 +71,7 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
             check_same_kind(view, app.namespace, app.name, to_project=names_project(options.compose))
         if of_project or names_project(options.compose):
             check_project_options(app, options.build)
-        for pattern in options.preview_patterns:
+        for pattern in request.preview_patterns:
             record.check_branch_pattern(pattern)
         if options.previews:
             check_may_clone(view, user, app.namespace, action="--previews")

@@ -2,7 +2,7 @@
 
 git runs without the host's configuration and keys, and only over http, https and ssh. It neither resolves names nor
 follows redirects, so it connects only to addresses that the guard has checked. The same applies behind an HTTP proxy
-(see proxy_relay.py).
+(see proxy_relay.py). After a redirect within the server, git runs again with the new URL.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from orchestr8.distributions.table import OLDEST_GIT
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.programs import check_program
 from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
-from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec
+from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec, redirected_url
 from orchestr8.master.sources.render.messages import RenderContext, Rendered
 from orchestr8.master.sources.rendering import render
 from orchestr8.outbound.connections import proxy_for
@@ -39,6 +39,9 @@ from orchestr8.util.wildcards import matches_wildcard
 MEMORY_BYTES = 192 * limits.MIB  # for each of git's processes; a server can list references without end
 _REFERENCE_BYTES = limits.MIB  # the references that match the branch or tag
 _NAME_CHARS = 600
+_SHA256_CHARS = 64
+_REDIRECTS = 3
+_INIT = ("init", "--quiet", "--bare", "--template=")
 _SEPARATE_REPOSITORY = "keep the manifests in a separate repository or branch"
 _NO_CONTEXT = RenderContext()
 _SETTINGS = {
@@ -53,6 +56,11 @@ _SETTINGS = {
 
 class ServerFailure(SourceFailure):
     """A failure that may pass by itself, such as a server that does not respond."""
+
+
+class _Redirected(SourceFailure):
+    def __init__(self) -> None:
+        super().__init__("the server redirects, but not to a repository: it may need a login", ADD_AGAIN)
 
 
 class _FetchLimits(NamedTuple):
@@ -92,7 +100,7 @@ async def read_commit(
             reference = await _newest_reference(git, spec)
             if known is not None and known.reference == reference:
                 return known
-            commit, subject = await _fetch(git, spec, reference[1])
+            commit, subject = await _fetch(git, *reference)
         rendered = await render(directory, commit, spec, context, guard, secret.get("ca.crt", b""))
         return Commit(commit, subject, reference, rendered)
 
@@ -108,9 +116,7 @@ async def matching_branches(
 ) -> dict[str, str]:
     """Return the commit of each branch that matches a pattern, except the followed one. Raises SourceFailure."""
     async with _workspace(spec, guard) as directory, _fetching(directory, spec, secret, guard) as git:
-        listed = await git(
-            "ls-remote", "--symref", "--", spec.url, "HEAD", *(f"refs/heads/{each}" for each in patterns)
-        )
+        listed = await git.contact(("ls-remote", "--symref"), "HEAD", *(f"refs/heads/{each}" for each in patterns))
     text = listed.decode(errors="replace")
     followed = [spec.branch] if spec.branch else re.findall(r"^ref: refs/heads/(.+)\tHEAD$", text, re.MULTILINE)
     heads = re.findall(r"^([0-9a-f]{40,64})\trefs/heads/(.+)$", text, re.MULTILINE)
@@ -128,7 +134,7 @@ async def fetched_commit(
     """Yield a temporary directory with an application's commit, and its ID and subject. Raises SourceFailure."""
     async with _workspace(spec, guard) as directory:
         async with _fetching(directory, spec, secret, guard, _APPLICATION_LIMITS) as git:
-            commit, subject = await _fetch(git, spec, object_id)
+            commit, subject = await _fetch(git, object_id, object_id)
         yield directory, commit, subject
 
 
@@ -186,8 +192,8 @@ async def _fetching(
     most = most or _FetchLimits(limits.SOURCE_FETCH_BYTES, limits.SOURCE_FETCH_SECONDS, _SEPARATE_REPOSITORY)
     with trio.move_on_after(most.seconds):
         async with _route(spec, guard) as route:
-            git = _Git(directory, _environment(directory, spec, secret, route), most)
-            await git("init", "--quiet", "--bare", "--template=")
+            git = _Git(directory, spec.url, _environment(directory, spec, secret, route), most)
+            await git(*_INIT)
             yield git
         return
     raise ServerFailure(
@@ -225,7 +231,7 @@ async def _newest_reference(git: _Git, spec: SourceSpec) -> tuple[str, str]:
     else:
         wanted, missing = ["HEAD"], "commit"
     options = ("--refs", "--heads", "--tags", "--sort=-version:refname") if spec.tag or spec.branch else ()
-    lines = (await git("ls-remote", *options, "--", spec.url, *wanted)).decode(errors="replace").splitlines()
+    lines = (await git.contact(("ls-remote", *options), *wanted)).decode(errors="replace").splitlines()
     for pattern in wanted:
         # A * does not match a hyphen, so that v1.* does not select the pre-release v1.2.0-rc.1.
         expression = re.compile(r"[\w.+]*".join(map(re.escape, pattern.split("*"))))
@@ -235,9 +241,11 @@ async def _newest_reference(git: _Git, spec: SourceSpec) -> tuple[str, str]:
     raise SourceFailure(f"{spec.url} has no {missing}", ADD_AGAIN)
 
 
-async def _fetch(git: _Git, spec: SourceSpec, reference: str) -> tuple[str, str]:
+async def _fetch(git: _Git, object_id: str, reference: str) -> tuple[str, str]:
     """Fetch one commit and return its ID and subject."""
-    await git("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", spec.url, reference)
+    if len(object_id) == _SHA256_CHARS:
+        await git.switch_to_sha256()
+    await git.contact(("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules"), reference)
     head = await git("log", "-1", "--format=%H %<(100,trunc)%s", "FETCH_HEAD^{commit}")
     commit, _, subject = head.decode(errors="replace").strip().partition(" ")
     return commit, subject
@@ -290,10 +298,37 @@ def _environment(directory: Path, spec: SourceSpec, secret: Mapping[str, bytes],
 class _Git:
     """Runs git in a private directory whose size is limited."""
 
-    def __init__(self, directory: Path, environment: dict[str, str], most: _FetchLimits) -> None:
+    def __init__(self, directory: Path, url: str, environment: dict[str, str], most: _FetchLimits) -> None:
+        self._url = url
         self._most = most
         self._directory = directory
-        self._environment = environment
+        self._trace = directory / "headers"  # only git's trace shows where a redirect leads
+        self._environment = environment | {"GIT_TRACE_CURL": str(self._trace), "GIT_TRACE_CURL_NO_DATA": "1"}
+
+    async def switch_to_sha256(self) -> None:
+        await trio.to_thread.run_sync(remove_tree, Path(self._environment["GIT_DIR"]))
+        await self(*_INIT, "--object-format=sha256")
+
+    async def contact(self, command: Sequence[str], *references: str) -> bytes:
+        """Run a command against the server, and follow redirects that keep its scheme, host and port."""
+        for _ in range(_REDIRECTS + 1):
+            try:
+                return await self(*command, "--", self._url, *references)
+            except _Redirected:
+                self._url = self._redirect_target()
+            finally:
+                self._trace.unlink(missing_ok=True)
+        raise SourceFailure(f"the server redirects more than {_REDIRECTS} times", ADD_AGAIN)
+
+    def _redirect_target(self) -> str:
+        with self._trace.open(errors="replace") as trace:
+            location = re.search(r"(?i)<= Recv header: location: *(\S+)", trace.read(limits.HTTP_HEADER_BYTES))
+        if not (location and (target := redirected_url(self._url, location[1]))):
+            raise _Redirected
+        old, new = ((url.partition(":")[0], SourceSpec(url=url).server) for url in (self._url, target))
+        if old != new:
+            raise SourceFailure(f"the URL redirects to another server: if you trust it, use {target}", ADD_AGAIN)
+        return target
 
     async def __call__(self, *arguments: str) -> bytes:
         """Run git and return its output. Raises SourceFailure."""
@@ -327,7 +362,5 @@ def _failure(errors: str, most: _FetchLimits) -> SourceFailure:
         remedy = "get the server's key with `ssh-keyscan HOST`, verify it, and add it to known_hosts"
         return SourceFailure("the server's host key is not in the Secret's known_hosts", remedy)
     if re.search(r"error: 30\d", message):
-        return SourceFailure(
-            f"git: {message}", "add the source with the URL that this one redirects to, which may end in .git"
-        )
+        return _Redirected()
     return ServerFailure(f"git: {message}", ADD_AGAIN)

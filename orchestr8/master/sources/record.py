@@ -10,12 +10,13 @@ would misapply is therefore stored under a different key of the ConfigMap, where
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 import functools
 import re
 from collections.abc import Callable, Iterator
 from typing import Annotated
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 import msgspec
 
@@ -33,7 +34,7 @@ from orchestr8.store.view import View
 
 TOPIC = Key("ConfigMap", "kube-system", "")
 ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
-DEPLOY_AGAIN = "orchestr8 deploy --help  # deploy the URL again, with the correct --branch and --secret"
+DEPLOY_AGAIN = "orchestr8 deploy --help  # deploy again, with the correct URL, --branch and --secret"
 NAMESPACE_DELETED = "the source's namespace was deleted"  # the error with which older masters stop a source
 _FIELD, _FIELD_V2, _FIELD_V3 = "source.json", "source.v2.json", "source.v3.json"
 _CLOCK_SKEW = dt.timedelta(minutes=1)
@@ -63,7 +64,7 @@ class SourceFailure(Exception):
 
 def application_remedy(remedy: str) -> str:
     """Return the remedy for a source that `deploy` has added."""
-    return DEPLOY_AGAIN if remedy.startswith(("orchestr8 source add", "add the source")) else remedy
+    return DEPLOY_AGAIN if remedy.startswith("orchestr8 source add") else remedy
 
 
 class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -252,6 +253,20 @@ def outside_objects(source: Source) -> Iterator[AppliedObject]:
     return (each for each in source.status.objects if each.namespace != source.namespace and each != own)
 
 
+def without_user_name(url: str) -> str:
+    """Drop the NAME@ of Bitbucket's and Azure's addresses. It may be a token, and the Secret has the login."""
+    return re.sub(r"^(https?://)[^/:@]+@(?![^/]*@)", r"\1", url)
+
+
+def redirected_url(url: str, location: str) -> str:
+    """Return the repository to which a Location header sends git's first request, or "" if it names none."""
+    with contextlib.suppress(ValueError):
+        target, found, _ = urljoin(f"{url.rstrip('/')}/info/refs", location).partition("/info/refs?service=")
+        if found and _URL.fullmatch(target) and SourceSpec(url=target).server:
+            return target
+    return ""
+
+
 def checked(name: str, spec: SourceSpec) -> SourceSpec:
     """Validate the spec and normalise its path. Raises BadRequest for values that git could misinterpret."""
     if not _NAME.fullmatch(name):
@@ -286,6 +301,8 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
 
 
 def check_branch_pattern(pattern: str) -> None:
+    if prefix := re.match(r"refs/heads/|(refs/)?(remotes/)?origin/", pattern):
+        raise BadRequest(f"previews {pattern[:80]!r}: must match the names of branches, so leave out {prefix[0]}")
     if not _BRANCH.fullmatch(pattern.replace("*", "x")):
         raise BadRequest(
             f"previews {pattern[:80]!r}: must be a branch name in which * matches any text, as in feature/*"

@@ -89,7 +89,8 @@ async def _visible_sources(deps: FeatureDeps, call: Call) -> list[msgspec.Raw]:
 
 
 async def _add(deps: FeatureDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
-    spec = record.checked(name, call.request.json(SourceSpec))
+    given = call.request.json(SourceSpec)
+    spec = record.checked(name, msgspec.structs.replace(given, url=record.without_user_name(given.url)))
     if unknown := sorted(call.request.json(dict[str, Any]).keys() - set(SourceSpec.__struct_encode_fields__)):
         raise BadRequest(
             f"unknown field {unknown[0][:80]!r}: valid fields are {', '.join(spec.__struct_encode_fields__)}"

@@ -19,6 +19,7 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access.oidc.provider import KeysPending
+from orchestr8.master.apiserver.authentication import is_git_webhook
 from orchestr8.master.apiserver.messages import (
     BeforeBodyCheck,
     ClientCertificate,
@@ -210,7 +211,9 @@ class HttpConnection:
             with suppress(KeysPending):
                 drops_body = self._server.check_before_body(request)
                 self._mark_authenticated(request)
-        return msgspec.structs.replace(request, body=await self._read_body(head, None if drops_body else reserve))
+        max_bytes = limits.GIT_WEBHOOK_BODY_BYTES if drops_body and is_git_webhook(request) else None
+        body = await self._read_body(head, None if drops_body else reserve, max_bytes)
+        return msgspec.structs.replace(request, body=body)
 
     def _mark_authenticated(self, request: Request) -> None:
         """Mark the client as authenticated, unless the request had no credentials, like a health check."""
@@ -218,10 +221,10 @@ class HttpConnection:
             self._on_authenticated()
             self._on_authenticated = None
 
-    async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None) -> bytes:
+    async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None, max_bytes: int | None) -> bytes:
         """Read the body. If ``reserve`` is None, discard it."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
-        check_body_size(int(length))
+        check_body_size(int(length), max_bytes)
         if self._http.they_are_waiting_for_100_continue:
             interim = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
             await self._client.send(self._http.send(interim))
@@ -232,7 +235,7 @@ class HttpConnection:
             if reserve is not None:
                 reserve(len(event.data))
                 body += event.data
-            check_body_size(size_bytes)
+            check_body_size(size_bytes, max_bytes)
             if event.chunk_start:
                 chunks += 1
                 if chunks > MAX_CHUNKS:
@@ -321,13 +324,13 @@ class HttpConnection:
                 pass
 
 
-def check_body_size(size_bytes: int) -> None:
-    if size_bytes > limits.HTTP_BODY_BYTES:
-        raise too_large(f"the body is longer than {limits.HTTP_BODY_BYTES} bytes")
+def check_body_size(size_bytes: int, max_bytes: int | None = None) -> None:
+    if size_bytes > (limit := max_bytes or limits.HTTP_BODY_BYTES):
+        raise too_large(f"the body is longer than {limit} bytes")
 
 
 def has_credentials(request: Request) -> bool:
-    return request.certificate is not None or bool(request.headers.get("authorization"))
+    return bool(request.certificate or request.headers.get("authorization")) and not is_git_webhook(request)
 
 
 async def _send_empty_body(send: Send) -> None:

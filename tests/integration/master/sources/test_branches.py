@@ -225,3 +225,9 @@ async def test_container_does_not_become_a_project(shop):
     await shop.finish(SUCCEEDED)
     with pytest.raises(AssertionError, match="cannot become a Compose project"):
         await shop.deploy(compose={"files": ["compose.yaml"]})
+
+
+async def test_user_name_in_the_url_is_not_stored(shop):
+    url = shop.leader.repository.url
+    source = await shop.deploy({"url": url.replace("//", "//t0ken@")})
+    assert source["spec"]["url"] == url and "t0ken" not in str(shop.requested())

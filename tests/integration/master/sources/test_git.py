@@ -12,7 +12,7 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import git
-from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
+from orchestr8.master.sources.record import SourceFailure, SourceSpec, check_branch_pattern, checked
 from orchestr8.util import limited_programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
@@ -125,8 +125,8 @@ async def test_size_and_time_are_bounded(repository, monkeypatch):
     assert not repository.requests or hung_up.wait(30)  # the helper process that git started has exited too
 
 
-@pytest.mark.parametrize(("status", "words"), [(302, "the URL that this one redirects to"), (500, "error: 500")])
-async def test_redirects_are_not_followed_and_error_pages_are_not_shown(repository, status, words):
+@pytest.mark.parametrize(("status", "words"), [(302, "redirects, but not to a repository"), (500, "error: 500")])
+async def test_redirects_to_pages_are_not_followed_and_error_pages_are_not_shown(repository, status, words):
     def answer(request):
         request.send_response(status)
         request.send_header("location", f"{repository.url}/elsewhere")
@@ -137,6 +137,46 @@ async def test_redirects_are_not_followed_and_error_pages_are_not_shown(reposito
     repository.answer = answer
     failure = await failure_of(repository)
     assert words in failure and "masters only" not in failure and len(repository.requests) == 1
+
+
+async def test_a_private_sha256_repository_is_read_after_a_redirect(tmp_path):
+    with git_server(tmp_path, tls=True, object_format="sha256") as repository:
+        repository.login, commit = "git:s3cret", repository.commit({"a.yaml": config_map("a")})
+        repository.git("branch", "fix/a")
+        secret = {"password": b"s3cret", "ca.crt": repository.authority_pem}
+        spec = SourceSpec(url=repository.url.removesuffix(".git"), secret="s")
+        read = await git.read_commit(spec, secret, None, None)
+        assert (read.id, len(commit), [each.name for each in read.rendered.objects]) == (commit, 64, ["a"])
+        assert await git.matching_branches(spec, secret, None, ["fix/*"]) == {"fix/a": commit}
+        async with git.fetched_commit(spec, secret, None, commit) as (_, fetched, _):
+            assert fetched == commit
+
+
+@pytest.mark.parametrize(
+    ("server", "words", "requests"),
+    [
+        ("http://127.0.0.2:{}", "use http://127.0.0.2:{}/new.git.", 1),
+        ("https://127.0.0.1:{}", "use https://127.0.0.1:{}/new.git.", 1),
+        ("http://127.0.0.1:1", "use http://127.0.0.1:1/new.git.", 1),
+        ("http://127.0.0.1:99999", "not to a repository", 1),
+        ("http://127.0.0.1:{}", "more than 3 times", 4),
+    ],
+)
+async def test_redirects_stay_on_the_server_and_end(repository, server, words, requests):
+    def answer(request):
+        request.send_response(301)
+        request.send_header("location", f"{server.format(port)}/new.git/info/refs?service=git-upload-pack")
+        request.end_headers()
+
+    repository.answer, port = answer, SourceSpec(url=repository.url).server[1]
+    assert words.format(port) in await failure_of(repository)
+    assert len(repository.requests) == requests
+
+
+@pytest.mark.parametrize("prefix", ["refs/heads/", "origin/", "remotes/origin/", "refs/remotes/origin/"])
+def test_a_preview_pattern_that_cannot_match_is_rejected(prefix):
+    with pytest.raises(BadRequest, match=f"leave out {prefix}$"):
+        check_branch_pattern(f"{prefix}feature/*")
 
 
 async def test_private_repository_needs_the_right_password_and_ca(tmp_path):

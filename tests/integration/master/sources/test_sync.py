@@ -173,7 +173,7 @@ async def test_webhook_requires_its_token_and_only_triggers_a_sync(leader):
 async def test_cli_adds_lists_syncs_and_removes_a_source(repository, tmp_path, nursery):
     async with both(tmp_path) as two:
         leader = await Leader(two.ours, repository, nursery).start()
-        added = await two.cli("source", "add", repository.url, "--branch", "main", "--every", "1h")
+        added = await two.cli("source", "add", repository.url.replace("//", "//ann@"), "--branch=main", "--every=1h")
         assert "(Open the shop): 2 objects" in added.stdout and "/wake/default/shop?token=" in added.stdout
         assert "--replace" in (await two.cli("source", "add", repository.url)).output
         assert "everySeconds" in (await two.cli("source", "add", repository.url, "--every", "1s")).output

@@ -17,6 +17,7 @@ from orchestr8 import limits
 from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import HttpServer
+from orchestr8.master.apiserver.transport.connection import has_credentials
 from tests.support.apiserver.http import Client
 from tests.support.apiserver.local_api import Api
 
@@ -346,6 +347,17 @@ async def test_anonymous_request_body_is_not_buffered(monkeypatch: pytest.Monkey
         status, answer = await client.ask("POST", "/orchestr8/v1/wake/a/b", b"x" * 100_000)
         assert (status, json.loads(answer)["size"]) == (200, 0)
         assert json.loads((await client.ask("POST", "/", b"xy", authorization="Bearer secret"))[1])["size"] == 2
+
+
+async def test_git_webhook_may_have_a_large_body_and_any_authorization(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "HTTP_BODIES_BYTES", 50_000)
+    server = Server()
+    server.http.check_before_body = Api().handler.check_before_body
+    async with connected(server) as client:
+        status, answer = await client.ask("POST", "/orchestr8/v1/wake/a/b", bytes(25_000_000), authorization="Basic x")
+        assert (status, json.loads(answer)["size"]) == (200, 0)
+        assert not has_credentials(server.requests[0]), "the connection still counts as unauthenticated"
+        assert (await client.ask("POST", "/orchestr8/v1/wake/a/b", bytes(25 * limits.MIB + 1)))[0] == 413
 
 
 @given(st.lists(st.binary(max_size=200), max_size=6))
