@@ -22,6 +22,7 @@ from orchestr8.pki import authorities
 from orchestr8.pki.authorities import Authorities
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
+from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import ConfinedDirectory
 
 _SECOND = dt.timedelta(seconds=1)
@@ -68,10 +69,11 @@ def create_backup(
         epoch=epoch,
         network={name: str(value) for name, value in msgspec.structs.asdict(location.network).items()},
     )
-    path = location.directory / directory.name_of(header)
+    # Names order the backups, so after a step back of the clock only the header has the real time.
+    order = order_after(header.made_at, map(directory.made_at, existing)) or header.made_at
+    path = location.directory / directory.name_of(msgspec.structs.replace(header, made_at=order))
     backups.remove(backups.unfinished())
     archive.write(path, key, header, contents, dump.chunks)
-    # Protect the new backup, which would look oldest if others were created while the clock was ahead.
     protected = (spare, path.name)
     backups.remove(
         [name for name in schedule.backups_to_prune(backups.names(), location.settings.keep) if name not in protected]

@@ -36,7 +36,7 @@ from orchestr8.pki import ca
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import Problem
 from orchestr8.store.snapshot import StateDump
-from orchestr8.util.clock import Clock
+from orchestr8.util.clock import Clock, is_future
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.trees import remove_tree
 
@@ -250,7 +250,8 @@ class BackupManager:
                 for each in entries
                 if each.header and not backup_directory.is_before_restore(each)
             ]
-            newest = next((each for each, made_at in backups if not schedule.is_future_dated(made_at, now)), None)
+            # If the last backup is dated in the future, its age is unknown, and a new one is due.
+            newest = next((each for each, made_at in backups[:1] if not is_future(made_at, now)), None)
             verified = await trio.to_thread.run_sync(self.directory.last_verified)
             self._update_report(count=len(entries), newest=newest, verified=verified)
 
@@ -283,7 +284,7 @@ class BackupManager:
             except (Orchestr8Error, OSError) as error:
                 get_logger().warning("backup failed; retrying", reason=str(error))
                 pause_seconds = _RETRY_SECONDS
-            await trio.sleep(pause_seconds)
+            await self._clock.sleep_unless_stepped(pause_seconds)
 
     async def _run_due_tasks(self) -> None:
         now, report, settings = self._clock.now(), self.status, self._location.settings

@@ -10,6 +10,8 @@ import datetime as dt
 import zlib
 from collections.abc import Iterable
 
+from orchestr8.util.clock import past_time
+
 DAILY = "daily"
 FIRST = "first"
 NEW_CA = "new CA"  # restoring an older backup on an empty host would give a cluster that its workers do not trust
@@ -25,14 +27,6 @@ def last_slot(now: dt.datetime, hour: int, name: str) -> dt.datetime:
     jitter = dt.timedelta(seconds=zlib.crc32(name.encode()) % _JITTER_SECONDS)
     today = now.replace(hour=hour, minute=0, second=0, microsecond=0) + jitter
     return today if today <= now else today - _DAY
-
-
-def is_future_dated(made_at: dt.datetime, now: dt.datetime) -> bool:
-    """Return whether a backup is dated in the future, which means that the clock has since been set back.
-
-    Such a backup may really be older than all others, so it is ignored.
-    """
-    return made_at > now + _DAY
 
 
 def due(now: dt.datetime, newest: dt.datetime, hour: int, name: str) -> bool:
@@ -52,7 +46,7 @@ def reason(now: dt.datetime, newest: tuple[dt.datetime, str] | None, hour: int, 
 
 def verify_due(now: dt.datetime, newest: dt.datetime | None, verified: dt.datetime | None) -> bool:
     """Return whether a verification is due. ``verified`` is the time of the last one."""
-    return newest is not None and (verified is None or now - verified >= VERIFY_AFTER)
+    return newest is not None and now - past_time(verified, now) >= VERIFY_AFTER
 
 
 def backups_to_prune(names: Iterable[str], keep: int) -> list[str]:

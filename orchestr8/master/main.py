@@ -175,6 +175,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
 
     with exclusive_state(data_dir):
         async with trio.open_nursery() as nursery:
+            await nursery.start(clock.watch_steps, data_dir / "clock")
             nursery.start_soon(tls.renew_when_due, rng)
             await run_and_reopen(run_once)
             nursery.cancel_scope.cancel()

@@ -187,7 +187,7 @@ def _check_certificate_key(certificate_pem: bytes, key: ca.PrivateKey) -> bytes:
 
 
 _LONGEST_SLEEP_SECONDS = 3600.0
-_RETRY_SECONDS = 600.0
+_RETRY_SECONDS, _URGENT_RETRY_SECONDS = 600.0, 15.0
 # Spread renewals over 5 of the 90 days, so that nodes that joined together do not all renew together.
 _JITTER = 5 / 90
 
@@ -224,31 +224,36 @@ async def renew_when_due(
     """Renew ``identity`` whenever it is due, forever.
 
     ``renew`` must also save and activate the new identity. If it fails because the cluster is unreachable, it is
-    retried after ten minutes.
+    retried after ten minutes, or sooner if the certificate is not valid.
     """
     log = get_logger()
     due = due_at(identity, source)
     while True:
         remaining_seconds = (due - clock.now()).total_seconds()
-        if remaining_seconds > 0:
-            await trio.sleep(min(remaining_seconds, _LONGEST_SLEEP_SECONDS))
+        is_usable = not is_out_of_date(identity, clock.now())
+        if remaining_seconds > 0 and is_usable:
+            await clock.sleep_unless_stepped(min(remaining_seconds, _LONGEST_SLEEP_SECONDS))
             continue
         try:
             identity = await renew(identity)
-        except (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExceeded) as error:
+        except (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExceeded, Unauthenticated) as error:
+            # A master's refusal is final, but a handshake also fails for as long as a clock is wrong.
+            if isinstance(error, Unauthenticated) and not isinstance(error.__cause__, trio.BrokenResourceError):
+                raise
             log.warning("certificate not renewed yet", reason=error.message)
-            await trio.sleep(_RETRY_SECONDS)
+            await clock.sleep_unless_stepped(_RETRY_SECONDS if is_usable else _URGENT_RETRY_SECONDS)
             continue
-        if due_at(identity, source) <= clock.now():
+        if due_at(identity, source) <= clock.now() or is_out_of_date(identity, clock.now()):
             log.warning("the renewed certificate is already due for renewal: check this host's clock")
-            await trio.sleep(_LONGEST_SLEEP_SECONDS)
+            await clock.sleep_unless_stepped(_LONGEST_SLEEP_SECONDS)
         due = due_at(identity, source)
         log.info("certificate renewed", until=certificates.read(identity.certificate_pem).not_after.isoformat())
 
 
-def is_expired(identity: TlsIdentity, now: dt.datetime) -> bool:
-    """Return whether the certificate has expired, in which case only ``renew_expired`` can renew it."""
-    return now >= certificates.read(identity.certificate_pem).not_after
+def is_out_of_date(identity: TlsIdentity, now: dt.datetime) -> bool:
+    """Return whether the certificate has expired or is not valid yet, so that only ``renew_expired`` can renew it."""
+    certificate = certificates.read(identity.certificate_pem)
+    return not certificate.not_before <= now < certificate.not_after
 
 
 def due_at(identity: TlsIdentity, source: random.Random) -> dt.datetime:

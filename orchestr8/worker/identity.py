@@ -61,7 +61,7 @@ class WorkerIdentity:
     async def _renew(self, _old: TlsIdentity) -> TlsIdentity:
         masters = await trio.to_thread.run_sync(self._known_masters)
         async with self._lock:
-            if join.is_expired(self._identity, self._clock.now()):
+            if join.is_out_of_date(self._identity, self._clock.now()):
                 renewed = await join.renew_expired(masters, self._identity)
             else:
                 async with connect(self.network, self._rng.choice(masters)) as connection:

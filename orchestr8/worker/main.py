@@ -65,6 +65,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     )
     with lifecycle.worker_lock(run_dir):
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
+            await nursery.start(clock.watch_steps, directory / "clock")
             nursery.start_soon(own.renew_when_due)
             agent = functools.partial(
                 run_agent,

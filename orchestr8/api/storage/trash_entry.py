@@ -42,10 +42,15 @@ class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     backups: VolumeBackupStatus | None = None
 
 
-class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     id: str
     origin: TrashOrigin
     trashed_at: dt.datetime
+    ordered_at: dt.datetime | None = None  # set if an earlier entry has a later date
+
+    @property
+    def order(self) -> dt.datetime:
+        return self.ordered_at or self.trashed_at
 
 
 def purged_entry(entry_id: str, origin: TrashOrigin) -> PurgedData:

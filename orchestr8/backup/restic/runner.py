@@ -31,6 +31,7 @@ from orchestr8.backup.restic.program import Invocation, find_restic, prepare_inv
 from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
 from orchestr8.backup.restic.survey import VolumeSurvey
 from orchestr8.util.async_programs import open_confined_view
+from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
 
 T = TypeVar("T")
@@ -223,10 +224,12 @@ class Restic:
         flags: Sequence[str],
         on_progress: OnProgress,
     ) -> BackupRecord:
-        now = dt.datetime.now(dt.UTC)
+        earlier, now = complete_backups(await self._snapshots()), dt.datetime.now(dt.UTC)
         root = await trio.Path(directory).stat()
         shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
         labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
+        if order := order_after(now, (each.order for each in earlier)):
+            labels.append(f"{tags.ORDER}={order.isoformat()}")
         is_live_copy, changed = tags.LIVE_COPY in flags, FileNotes()
         path = source.path if isinstance(source, ConfinedView) else str(source)
         survey = await trio.to_thread.run_sync(

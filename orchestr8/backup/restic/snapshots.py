@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 
@@ -24,6 +24,7 @@ FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchest
 RUN, VOLUME, ROOT = "run", "volume", "root"  # tags with a value; ROOT is UID:GID:MODE of the top directory
 LIVE_COPY, MANUAL, EMPTY = "live-copy", "manual", "empty"
 HOLES = "holes"  # its value is the number of bytes that sparse files do not need
+ORDER = "order"  # its value replaces the time for sorting, if an earlier backup has a later date
 ATTRIBUTES = "attributes"  # some files have extended attributes or ACLs
 SOUND = "sound"  # a trial restore found every database intact
 CHANGED, CORRUPT, LEFT_OUT = "changed", "corrupt", "left-out"  # tags whose value is a FileNotes
@@ -48,6 +49,13 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     def tag(self, name: str) -> str:
         """Return the value of the tag NAME=VALUE, or an empty string."""
         return next((tag.partition("=")[2] for tag in self.tags if tag.startswith(f"{name}=")), "")
+
+    @property
+    def order(self) -> dt.datetime:
+        try:
+            return dt.datetime.fromisoformat(self.tag(ORDER)).astimezone(dt.UTC)
+        except ValueError:
+            return self.time
 
     def files(self, name: str) -> FileNotes:
         """Return the value of a tag from ``files_tags``."""
@@ -89,7 +97,7 @@ def complete_backups(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
         for each in snapshots
         if each.hostname == FILES_HOST and each.tag(RUN) in runs
     ]
-    return sorted(complete, key=lambda each: each.time)
+    return sorted(complete, key=lambda each: each.order)
 
 
 def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Retention) -> list[Snapshot]:
@@ -105,14 +113,22 @@ def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Rete
     kept = newest_first[: max(keep.last, 1)]
     kept += [each for each in newest_first if SOUND in each.tags][:1]
     kept += [each for each in newest_first if not _is_doubtful(each)][:1]
+    # After a step back, either the old or the new time may be the wrong one, so each side gets the whole policy.
+    now = newest_first[0].time
+    kept += _kept_for_periods([each for each in newest_first if each.time <= now], keep)
+    kept += _kept_for_periods([each for each in newest_first if each.time > now], keep)
+    runs, complete = {each.tag(RUN) for each in kept}, {each.tag(RUN) for each in newest_first}
+    return [each for each in own if each.tag(RUN) not in runs and (each.time < now or each.tag(RUN) in complete)]
+
+
+def _kept_for_periods(backups: Sequence[Snapshot], keep: Retention) -> Iterator[Snapshot]:
+    newest_first = sorted(backups, key=lambda each: each.time, reverse=True)
     for name, period in _PERIODS.items():
         newest_of_period: dict[str, Snapshot] = {}
         for each in newest_first:
             newest_of_period.setdefault(each.time.astimezone(dt.UTC).strftime(period), each)
         # As in restic, the oldest backup also stays while there are fewer periods than the policy asks for.
-        kept += [*newest_of_period.values(), newest_first[-1]][: max(getattr(keep, name), 0)]
-    runs = {each.tag(RUN) for each in kept}
-    return [each for each in own if each.tag(RUN) not in runs and each.time < newest_first[0].time]
+        yield from [*newest_of_period.values(), *newest_first[-1:]][: max(getattr(keep, name), 0)]
 
 
 def unlisted_snapshots(

@@ -5,7 +5,6 @@ A preview whose data was lost with its host is deleted too, so that previews.py 
 
 from __future__ import annotations
 
-import datetime as dt
 from collections.abc import Iterator
 from functools import partial
 
@@ -26,6 +25,7 @@ from orchestr8.master.storage import scratch
 from orchestr8.master.storage.snapshots.sources import volume_of_claim
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
 
 SYSTEM_USER = Identity("system:clones", (ADMINS,))
 _BRANCH_GONE = "its branch is no longer previewed"
@@ -33,13 +33,13 @@ _DELETE_SECONDS = 120.0
 
 
 def removal_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
-    view, now = deps.store.view(), deps.clock.now()
+    view = deps.store.view()
     for copy in all_copies(view):
-        if removal_reason(view, copy, now):
+        if removal_reason(view, copy, deps.clock):
             yield LeaderJob(copy.uid, partial(_remove, deps, copy.name), copy.name)
 
 
-def removal_reason(view: View, copy: NamespaceCopy, now: dt.datetime) -> str:
+def removal_reason(view: View, copy: NamespaceCopy, clock: Clock) -> str:
     """Return why the copy is due for deletion, or ""."""
     if not copy.is_complete:
         operation = find_operation(view, copy.source, copy.operation)
@@ -50,7 +50,7 @@ def removal_reason(view: View, copy: NamespaceCopy, now: dt.datetime) -> str:
         if followed is None or copy.preview.branch not in followed.branches:
             return _BRANCH_GONE
         return "its data is lost and has no backup" if _has_lost_data(view, copy.name) else ""
-    return "it has expired" if copy.expires_at is not None and copy.expires_at <= now else ""
+    return "it has expired" if copy.expires_at and copy.expires_at <= clock.settled_now(copy.created_at) else ""
 
 
 async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge_for: str) -> bool:
@@ -94,7 +94,7 @@ def _claims_with_data(view: View, namespace: str) -> Iterator[PersistentVolumeCl
 async def _remove(deps: ApiDeps, name: str, job: StartedJob) -> None:
     await deps.store.read_barrier()  # the TTL may just have been extended
     view = deps.store.view()
-    if (copy := find_copy(view, name)) is not None and (reason := removal_reason(view, copy, deps.clock.now())):
+    if (copy := find_copy(view, name)) is not None and (reason := removal_reason(view, copy, deps.clock)):
         job.must_finish = True
         get_logger().info("deleting a copy of a namespace", namespace=name, why=reason)
         await delete_copy(deps, name, copy.uid, purge_for=SYSTEM_USER.user if reason == _BRANCH_GONE else "")

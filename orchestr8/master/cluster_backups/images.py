@@ -65,9 +65,10 @@ async def _copy(deps: FeatureDeps, node: str, action: str, image: LoadedImage) -
 
 async def _prune(deps: FeatureDeps, node: str) -> None:
     view, now = deps.store.view(), deps.clock.now()
-    kept = rules.without_expired(view, rules.read_image_record(view), now)
+    cutoff = deps.clock.settled_now() - rules.KEEP_UNUSED
+    kept = rules.without_expired(view, rules.read_image_record(view), now, cutoff)
     repository = target_repository(view, IMAGE_REPOSITORY)
-    request = ImagePruneRequest(repository=repository, keep=tuple(kept.images), cutoff=now - rules.KEEP_UNUSED)
+    request = ImagePruneRequest(repository=repository, keep=tuple(kept.images), cutoff=cutoff)
     present = await _call(deps, node, image_rpc.IMAGE_BACKUP_PRUNE, request)
     # An image that the target has lost leaves the record, and so is backed up again.
     pruned = msgspec.structs.replace(kept, images={key: state for key, state in kept.images.items() if key in present})

@@ -18,7 +18,7 @@ from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_locally_provisioned
 from orchestr8.api.well_known import REBOOTS_FROM
-from orchestr8.backup import archive, schedule
+from orchestr8.backup import archive
 from orchestr8.backup.cluster_repository import STATE_FILE
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.address import home_directory_hint
@@ -46,7 +46,8 @@ async def fetch_newest(
     async with open_restic(repository, directory) as restic:
         backups = await restic.list_backups()
         backups.reverse()
-        for backup in sorted(backups, key=lambda each: schedule.is_future_dated(each.at, now)):
+        # Earlier releases did not record the order, so a backup that is dated far ahead may be the oldest.
+        for backup in sorted(backups, key=lambda each: each.at > now + dt.timedelta(days=1)):
             try:
                 await restic.dump(backup.id, STATE_FILE, file)
                 await trio.to_thread.run_sync(archive.verify, file, keys)

@@ -27,7 +27,7 @@ from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target,
 from orchestr8.master.volume_rules.image_backups import read_image_record
 from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.view import View
-from orchestr8.util.clock import Clock
+from orchestr8.util.clock import Clock, past_time
 from orchestr8.util.retries import Backoff
 
 _POLL_SECONDS = 2.0
@@ -72,7 +72,7 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
         target = read_target(keeper.store.view())
         if target is None:
             keeper.report_target(None)
-        elif problem := await _try_copying(keeper, is_outdated=leads and digest != keeper.uploaded_digest):
+        elif problem := await _try_copying(keeper, clock, is_outdated=leads and digest != keeper.uploaded_digest):
             get_logger().warning("cannot copy backups", target=target.address, reason=problem)
             keeper.report_target(CopyStatus(target=target.address, problem=f"{target.address}: {problem}"))
             pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
@@ -88,7 +88,7 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
                     break
 
 
-async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str | None:
+async def _try_copying(keeper: BackupManager, clock: Clock, *, is_outdated: bool) -> str | None:
     """Return why the copy failed, or "". Return None if it was abandoned because the target has changed."""
     target = read_target(keeper.store.view())
     problem: str | None = f"the copy did not finish within {_COPY_SECONDS / 60:.0f} minutes"
@@ -96,7 +96,7 @@ async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str | Non
     async def copy() -> None:
         nonlocal problem
         try:
-            await _copy(keeper, is_outdated=is_outdated)
+            await _copy(keeper, clock, is_outdated=is_outdated)
             problem = ""
         except (Orchestr8Error, OSError) as error:
             problem = str(error)
@@ -114,11 +114,11 @@ async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str | Non
     return problem
 
 
-async def _copy(keeper: BackupManager, *, is_outdated: bool) -> None:
+async def _copy(keeper: BackupManager, clock: Clock, *, is_outdated: bool) -> None:
     repository = target_repository(keeper.store.view(), CLUSTER_REPOSITORY)
     async with cluster_repository.open_own_repository(keeper, repository) as (restic, backups):
         local_at = keeper.status.newest_at
-        if is_outdated or not backups or (local_at and backups[-1].at <= local_at):
+        if is_outdated or not backups or (local_at and past_time(backups[-1].at, clock.now()) <= local_at):
             await cluster_repository.upload_state(keeper, restic)
             if keeper.store.leads and len(backups) >= keeper.keep:
                 with suppress(

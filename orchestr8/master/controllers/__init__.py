@@ -9,7 +9,7 @@ controllers, and loop.py executes their plans.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Literal
 
 import msgspec
@@ -28,10 +28,12 @@ class Moment(msgspec.Struct, frozen=True):
     """The time at which a reconcile runs.
 
     ``wall`` is timezone-aware UTC, for timestamps in objects. ``monotonic_seconds`` is unaffected by clock steps.
+    ``skipped`` is the length of recent jumps forward, which must not count towards the age of data.
     """
 
     wall: datetime
     monotonic_seconds: float
+    skipped: timedelta = timedelta()
 
 
 class Denial(msgspec.Struct, frozen=True):

@@ -90,7 +90,7 @@ async def run(
         for worker in workers:
             nursery.start_soon(run_with_restarts, "a controller", worker.run)
         nursery.start_soon(run_with_restarts, "the controllers' events", context.events.run)
-        nursery.start_soon(_resync_periodically, workers, store)
+        nursery.start_soon(_resync_periodically, workers, store, clock)
         await _watch_changes(workers, store, clock)
 
 
@@ -124,9 +124,9 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader, clock: 
             _log.info("controllers fell behind the watch; resyncing from the full state")
 
 
-async def _resync_periodically(workers: Sequence[_Worker], store: StateReader) -> None:
+async def _resync_periodically(workers: Sequence[_Worker], store: StateReader, clock: Clock) -> None:
     while True:
-        await trio.sleep(FULL_PASS_SECONDS)
+        await clock.sleep_unless_stepped(FULL_PASS_SECONDS)  # a step outdates every plan's ``wake_at``
         _resync(workers, store)
 
 
@@ -158,7 +158,7 @@ class _Context:
         self.cpu_shares = CpuShares()
 
     def now(self) -> Moment:
-        return Moment(self.clock.now(), self.clock.monotonic_seconds())
+        return Moment(self.clock.now(), self.clock.monotonic_seconds(), self.clock.skipped())
 
     async def propose(self, txn: Txn) -> None:
         """Propose until the outcome is known. Raises the state machine's error if it rejects the transaction."""

@@ -19,6 +19,7 @@ from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.master_host import MasterHost
 from orchestr8.store.view import View
+from orchestr8.util.clock import past_time
 
 _TIMEOUT_SECONDS = 900.0  # for each host's drain, and again for its reboot
 
@@ -62,7 +63,7 @@ def tried_hosts(view: View, now: dt.datetime) -> set[str] | None:
     for operation, options in stored_drains(view):
         if options.reboot and not operation.is_finished:
             return None
-        if options.window is not None and (operation.status.updated_at or now) >= since:
+        if options.window is not None and past_time(operation.status.updated_at or now, now) >= since:
             if operation.status.phase != SUCCEEDED:
                 return None
             if options.window >= since:

@@ -158,7 +158,7 @@ class History:
 
     async def _expire(self) -> None:
         while True:
-            oldest = retention_cutoff_millis(self._clock.now())
+            oldest = retention_cutoff_millis(self._clock.settled_now())
             has_expired = False
             while self.revisions.expire_some(oldest) or self.notes.expire_some(oldest):
                 has_expired = True

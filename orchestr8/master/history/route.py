@@ -92,7 +92,7 @@ class _HistoryRequest:
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
         self._survey_trash = survey_trash
         self._slice = TimeSlice(deps.clock.processor_seconds)
-        self._oldest_millis = retention_cutoff_millis(deps.clock.now())
+        self._oldest_millis = retention_cutoff_millis(deps.clock.settled_now())
         resource, namespace, name = map(self._query.text, ("resource", "namespace", "name"))
         self._after = self._query.number("after") or 0
         self._subject: Key | None = None

@@ -56,7 +56,7 @@ def next_notice(
     closed = {
         id_: reported
         for id_, reported in record.open.items()
-        if now - gone_since.get(id_, now) >= (CLOSE_FLAPPING_AFTER if reported.is_back else CLOSE_AFTER)
+        if abs(now - gone_since.get(id_, now)) >= (CLOSE_FLAPPING_AFTER if reported.is_back else CLOSE_AFTER)
     }
     still_open = [reported for id_, reported in record.open.items() if id_ not in closed]
     per_reason = Counter((_namespace(reported), reported.reason) for reported in still_open)
@@ -85,7 +85,7 @@ def next_notice(
 
 def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime) -> NotificationRecord:
     """Return the channel's record after the notice has been delivered."""
-    recently_closed = {id_: at for id_, at in record.closed.items() if now - at < _FLAPS_WITHIN}
+    recently_closed = {id_: at for id_, at in record.closed.items() if abs(now - at) < _FLAPS_WITHIN}
     still_open = {id_: reported for id_, reported in record.open.items() if id_ not in notice.closed}
     for id_, problem in notice.opened.items():
         still_open[id_] = ReportedProblem(

@@ -22,6 +22,7 @@ from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import is_future
 
 WATCHED_KINDS = ("CustomResourceDefinition", "ClusterRole", STORED_KIND)
 KEPT_FOR, KEPT_MAX = dt.timedelta(days=2), 50  # the number applies to the requests of one namespace
@@ -69,9 +70,11 @@ def _expire(operations: list[Operation], now: dt.datetime) -> Plan:
 
     operations = [each for each in operations if not each.status.outages]  # the status reports these
     ended = sorted((each for each in operations if each.is_finished or each.is_automatic), key=expires_at)
+    # Operations from a time when the clock was ahead must not displace new ones.
+    ended.sort(key=lambda each: not is_future(expires_at(each) - KEPT_FOR, now))
     surplus = {each.name for each in [each for each in ended if not each.is_automatic][:-KEPT_MAX]}
     removals = tuple(Remove(each.obj) for each in ended if expires_at(each) <= now or each.name in surplus)
-    return Plan(removals, wake_at=next((at for each in ended if (at := expires_at(each)) > now), None))
+    return Plan(removals, wake_at=min((at for each in ended if (at := expires_at(each)) > now), default=None))
 
 
 def _definition() -> CustomResourceDefinition:

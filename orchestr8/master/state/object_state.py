@@ -11,6 +11,7 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.store.view import View
+from orchestr8.util.clock import is_future
 
 _LEVEL_POLL_SECONDS = 1
 
@@ -40,7 +41,7 @@ def is_available(pod: Pod, min_ready_seconds: int, now: datetime) -> bool:
     if min_ready_seconds == 0:
         return pod.is_ready
     at = available_at(pod, min_ready_seconds)
-    return at is not None and at <= now
+    return at is not None and (at <= now or is_future(at - timedelta(seconds=min_ready_seconds), now))
 
 
 def next_available(pods: Iterable[Pod], min_ready_seconds: int | None, now: datetime) -> datetime | None:

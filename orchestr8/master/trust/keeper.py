@@ -236,7 +236,8 @@ class TrustKeeper:
         )
 
     def _merge_revocations(self) -> None:
-        revoked = revocations.merged(self.trust.revoked, trust_record.read(self.store.view()).revoked, self.clock.now())
+        stored = trust_record.read(self.store.view()).revoked
+        revoked = revocations.merged(self.trust.revoked, stored, self.clock.settled_now())
         if revoked != self.trust.revoked:
             self.trust.use(self.trust.authorities, revoked)
 
@@ -283,5 +284,5 @@ class TrustKeeper:
         return msgspec.structs.replace(
             stored,
             rotation=rotation.restored(stored.rotation, self.trust.authorities, now),
-            revoked=revocations.merged(stored.revoked, self.trust.revoked, now),
+            revoked=revocations.merged(stored.revoked, self.trust.revoked, self.clock.settled_now()),
         )

@@ -165,12 +165,12 @@ def with_outcome(record: ImageBackupRecord, image: LoadedImage, error: str, now:
     return msgspec.structs.replace(record, images=images, pruned_at=record.pruned_at or now)
 
 
-def without_expired(view: View, record: ImageBackupRecord, now: dt.datetime) -> ImageBackupRecord:
+def without_expired(view: View, record: ImageBackupRecord, now: dt.datetime, cutoff: dt.datetime) -> ImageBackupRecord:
     """Return the record with only the images that a prune must keep."""
     used = {image.manifest_digest for image in view.list(LoadedImage) if is_used(view, image)}
     images = {
         digest: msgspec.structs.replace(state, last_used=now) if digest in used else state
         for digest, state in record.images.items()
-        if digest in used or now - state.last_used < KEEP_UNUSED
+        if digest in used or state.last_used > cutoff
     }
     return msgspec.structs.replace(record, images=images, pruned_at=now)

@@ -16,6 +16,7 @@ from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target
 from orchestr8.store.view import View
+from orchestr8.util.clock import LONG_AGO, is_future, past_time
 
 UNMANAGED = "Unmanaged"  # of a type that orchestr8 does not back up, or not bound to a claim
 NO_TARGET, OPTED_OUT = "NoTarget", "OptedOut"
@@ -25,7 +26,6 @@ CHANGED = "FilesChanged"  # files were rewritten during the last live copy, and 
 _OVERDUE_AFTER = dt.timedelta(hours=6)  # leaves time for a large backup, and for others on the same node
 _FIRST_AFTER = dt.timedelta(minutes=10)  # a new volume's application must start before its backup command can work
 _DAY = dt.timedelta(days=1)
-_EPOCH = dt.datetime.fromtimestamp(0, dt.UTC)
 
 
 class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -53,8 +53,8 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         state, error = FAILED, status.failure.error
     elif status.last is None:
         since = max(target.since, volume.metadata.creation_timestamp or target.since)
-        state = MISSING if now - since > _OVERDUE_AFTER else PENDING
-    elif now - _expected_by(claim, status.last) > _OVERDUE_AFTER:
+        state = MISSING if abs(now - since) > _OVERDUE_AFTER else PENDING
+    elif is_future(status.last.at, now) or now - _expected_by(claim, status.last) > _OVERDUE_AFTER:
         state = OLD
     elif status.verified is not None and status.verified.error:
         state, error = UNVERIFIED, status.verified.error
@@ -79,11 +79,11 @@ def status_in(target: BackupTarget, volume: PersistentVolume) -> VolumeBackupSta
 
 
 def next_backup_at(
-    view: View, target: BackupTarget, volume: PersistentVolume, claim: PersistentVolumeClaim
+    view: View, target: BackupTarget, volume: PersistentVolume, claim: PersistentVolumeClaim, now: dt.datetime
 ) -> dt.datetime:
     """Return the first scheduled time after the last backup, so that any number of missed runs is made up once."""
     last, schedule = status_in(target, volume).last, read_schedule(claim.metadata.annotations)
-    since = last.at if last else volume.metadata.creation_timestamp or target.since
+    since = past_time(last.at if last else volume.metadata.creation_timestamp or target.since, now)
     due = schedule.after(since, dt.UTC) if schedule else None
     if last is None and schedule and _has_ready_pod(view, claim):
         return since
@@ -91,7 +91,7 @@ def next_backup_at(
         return min(since + _FIRST_AFTER, due) if due else since + _FIRST_AFTER
     # By default each volume has its own time of day, which spreads the load on the nodes and the target.
     offset = dt.timedelta(seconds=zlib.crc32(volume.metadata.uid.encode())) % _DAY
-    return due or since + _DAY - (since - _EPOCH - offset) % _DAY
+    return due or since + _DAY - (since - LONG_AGO - offset) % _DAY
 
 
 def _has_ready_pod(view: View, claim: PersistentVolumeClaim) -> bool:

@@ -84,6 +84,11 @@ class SnapshotRequest(SnapshotReference, frozen=True, kw_only=True):
 
 class SnapshotInfo(SnapshotRequest, frozen=True, kw_only=True):
     created_at: dt.datetime
+    ordered_at: dt.datetime | None = None  # set if an earlier snapshot has a later date
+
+    @property
+    def order(self) -> dt.datetime:
+        return self.ordered_at or self.created_at
 
 
 class TrimmedSnapshot(msgspec.Struct, frozen=True):

@@ -107,7 +107,7 @@ class LogRetention:
         )
 
     def has_expired(self, part: KeptPart, now: float) -> bool:
-        return abs(now - part.deleted_at) >= self.seconds  # abs() handles a large backward clock step
+        return max(0.0, now - part.deleted_at) >= self.seconds
 
 
 def excess_parts(parts: Collection[KeptPart], retention: LogRetention, now: float) -> list[KeptPart]:
@@ -192,7 +192,7 @@ class DeletedLogs:
             self._listed.set()
             self._loaded.set()
             while True:
-                now = self._clock.now().timestamp()
+                now = self._clock.settled_now().timestamp()
                 await self._remove(excess_parts(self._parts.values(), LogRetention.of(self._settings()), now))
                 with trio.move_on_at(next_tick(_EXPIRE_SECONDS)):
                     await self._grown.wait()
@@ -229,7 +229,7 @@ class DeletedLogs:
         with trio.move_on_after(_COPY_WAIT_SECONDS):
             for copied in [event for event, uid in self._copies.items() if uid == namespace_uid]:
                 await copied.wait()
-        retention, now = LogRetention.of(self._settings()), self._clock.now().timestamp()
+        retention, now = LogRetention.of(self._settings()), self._clock.settled_now().timestamp()
         runs = defaultdict[tuple[str, str], list[KeptPart]](list)
         for part in self._parts.values():
             if part.namespace_uid == namespace_uid and not retention.has_expired(part, now):

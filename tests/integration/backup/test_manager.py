@@ -190,7 +190,7 @@ async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: 
         await mine.create("by hand")
         clock.time = build.NOW
         entry = await mine.create("by hand")
-        assert entry.name in mine.directory.names()
+        assert mine.directory.find("latest").name == entry.name and entry.header.made_at == build.NOW
         assert mine.status.newest == entry
         await mine._run_due_tasks()
         assert mine.status.newest == entry, "every check would create another backup"

@@ -12,7 +12,7 @@ from orchestr8.errors import BadRequest, CorruptState, Unauthenticated
 from orchestr8.pki import bearer_tokens, ca, certificates, kubeconfig, tls_contexts
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.files import load_authority, load_identity, save_authority, save_identity, write_private
-from orchestr8.pki.join import due_at, is_expired, master_identity
+from orchestr8.pki.join import due_at, is_out_of_date, master_identity
 from tests.support.pki.identities import NOW, identity
 
 AUTHORITY = ca.create(NOW)
@@ -123,8 +123,8 @@ def test_master_keeps_its_identity_until_renewal_is_due(tmp_path):
 def test_master_replaces_an_identity_that_expired_while_it_was_down(tmp_path, days):
     old = master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
     later = NOW + days * DAY
-    assert is_expired(old, later)
-    assert not is_expired(master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], later), later)
+    assert is_out_of_date(old, later)
+    assert not is_out_of_date(master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], later), later)
 
 
 def test_master_replaces_a_partially_written_identity(tmp_path):

@@ -25,7 +25,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     stored = view.stored(key.kind, key.namespace, key.name)
     if stored is None or OWN_SECRET not in (metadata := stored.obj.metadata).labels:
         return NOTHING
-    is_old = now.wall - (metadata.creation_timestamp or now.wall) > _KEEP
+    is_old = now.wall - now.skipped - (metadata.creation_timestamp or now.wall) > _KEEP
     application = view.stored("Deployment", key.namespace, metadata.labels.get(APPLICATION_LABEL, ""))
     users = (each for kind in _USERS for each in view.stored_list(kind, key.namespace))
     # A Deployment that was created again without variables has not superseded the Secret.

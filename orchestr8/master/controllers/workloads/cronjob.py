@@ -26,6 +26,7 @@ from orchestr8.master.state.object_state import is_controlled_by
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import is_future, past_time
 
 _SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 _MANY_MISSED = 100
@@ -97,7 +98,7 @@ class _Reconciler:
             ("Failed", spec.failed_jobs_history_limit),
         ):
             finished = [job for job in self._finished if has_condition(job, kind)]
-            finished.sort(key=lambda job: (job.status.start_time or self._now, job.metadata.name))
+            finished.sort(key=lambda job: (past_time(job.status.start_time or self._now, self._now), job.metadata.name))
             for job in finished[: max(0, len(finished) - limit)] if limit is not None else ():
                 self._remove(job)
 
@@ -110,6 +111,8 @@ class _Reconciler:
             self._warn("InvalidSchedule", str(error))
             return None
         since = self._last_run or self._cron_job.metadata.creation_timestamp or self._now
+        if is_future(since, self._now):  # the clock was set back, so earlier runs may have been made already
+            since = self._now - timedelta(minutes=1)
         if spec.starting_deadline_seconds is not None:
             since = max(since, self._now - timedelta(seconds=min(spec.starting_deadline_seconds, SECONDS_MAX)))
         due = times.latest(since, self._now, zone)
@@ -164,7 +167,9 @@ class _Reconciler:
             active=tuple(active),
             last_schedule_time=self._last_run,
             last_successful_time=max(
-                filter(None, (self._cron_job.status.last_successful_time, *successes)), default=None
+                filter(None, (self._cron_job.status.last_successful_time, *successes)),
+                key=lambda at: past_time(at, self._now),
+                default=None,
             ),
         )
 

@@ -30,6 +30,7 @@ from orchestr8.master.state.object_state import earliest, is_active, is_availabl
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.clock import past_time
 from orchestr8.util.names import NameGenerator
 
 _REJECTED_RETRY_SECONDS = 30  # delay before retrying a pod that admission rejected
@@ -203,7 +204,7 @@ class _Reconciler:
 
     def _delete_finished_pod(self, state: _NodeState, pod: Pod) -> None:
         """Delete a finished pod so that it can be replaced, after a delay if it was short-lived."""
-        at = (pod.metadata.creation_timestamp or self._now) + timedelta(seconds=_FAILED_BACKOFF_SECONDS)
+        at = past_time(pod.metadata.creation_timestamp, self._now) + timedelta(seconds=_FAILED_BACKOFF_SECONDS)
         if at > self._now:
             self._requeue_by(at)
             return

@@ -10,7 +10,7 @@ index, Pod failure policy).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import msgspec
 
@@ -18,6 +18,7 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta, annotation_number, owner_reference, with_metadata, without_finalizer
 from orchestr8.api.pods.pod import Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod
 from orchestr8.api.workloads.jobs import Job, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule
+from orchestr8.util.clock import past_time
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import Backoff
 
@@ -26,7 +27,6 @@ INDEX = "batch.kubernetes.io/job-completion-index"  # a label and an annotation
 _FAILURES = "batch.kubernetes.io/job-index-failure-count"
 _IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
 _NAME_CHARS = 58  # with its suffix, a generated name fits the 63 characters of a DNS label
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BACKOFF = Backoff(10, 360)
 
 
@@ -69,7 +69,7 @@ def ended_at(pod: Pod, now: datetime) -> datetime:
     ended = max((end for end in ends if end is not None), default=None)
     if ended is None or ended > now:
         ended = pod.metadata.creation_timestamp
-    return ended or _EPOCH
+    return past_time(ended, now)
 
 
 def new_pods(job: Job, indexes: Iterable[tuple[int | None, IndexFailures]], names: NameGenerator) -> list[Pod]:

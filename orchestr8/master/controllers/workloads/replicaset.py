@@ -32,7 +32,7 @@ from orchestr8.master.state.object_state import available_at, earliest, is_activ
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
-from orchestr8.util.clock import to_seconds
+from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import Backoff
 
@@ -212,8 +212,8 @@ def _backoff_until(pods: list[Pod], desired: int, now: datetime) -> datetime | N
 
     The backoff doubles with each further round of failures.
     """
-    failed = [pod.metadata.creation_timestamp for pod in pods if pod.status.phase == "Failed"]
-    recent = [at for at in failed if at is not None and at > now - timedelta(seconds=_FAILURE_WINDOW_SECONDS)]
+    failed = [past_time(pod.metadata.creation_timestamp, now) for pod in pods if pod.status.phase == "Failed"]
+    recent = [at for at in failed if at > now - timedelta(seconds=_FAILURE_WINDOW_SECONDS)]
     rounds = len(recent) // max(1, desired)
     if rounds == 0:
         return None

@@ -27,6 +27,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.error_boundary import raising
 from orchestr8.errors import (
     AlreadyExists,
+    Conflict,
     CorruptState,
     DeadlineExceeded,
     Expired,
@@ -277,6 +278,8 @@ class _Issuer:
         if replaces:  # avoid a renewal loop if the CA always suggests a window in the past
             self._next_renewal_check[certificate_id(chain)] = trio.current_time() + _RENEWAL_INFO_SECONDS
         _log.info("certificate obtained", secret=order.name, hosts=order.hosts, until=valid_until.isoformat())
+        if renew_at <= self._clock.now():  # without the backoff, new orders would use up the CA's rate limit
+            raise Conflict("the new certificate is already due for renewal: check the clocks with `orchestr8 doctor`")
 
     async def _client(self, settings: AcmeSettings) -> acme.AcmeClient:
         return acme.AcmeClient(

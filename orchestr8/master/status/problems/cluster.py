@@ -29,6 +29,7 @@ from orchestr8.master.storage.health.availability import (
 from orchestr8.master.storage.health.replication import WAITING
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
+from orchestr8.util.clock import past_time
 
 _REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING, ROLLBACK_UNFINISHED, WAITING)
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
@@ -103,7 +104,7 @@ def _is_healthy(pod: Pod) -> bool:
 
 def _is_past_grace_period(problem: Problem, now: dt.datetime) -> bool:
     grace_seconds = _PROBE_GRACE_SECONDS if problem.reason == "Unhealthy" else _GRACE_SECONDS
-    return problem.since is None or (now - problem.since).total_seconds() >= grace_seconds
+    return (now - past_time(problem.since, now)).total_seconds() >= grace_seconds
 
 
 def explain_pod(pod: Pod, problem: Problem | None, placing: str, now: dt.datetime) -> str:

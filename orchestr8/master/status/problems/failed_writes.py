@@ -27,6 +27,7 @@ from orchestr8.master.status.problems.owners import owner_chain, top_owner
 from orchestr8.master.status.problems.workloads import newest_event, object_arguments, patch_command
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
+from orchestr8.util.clock import past_time
 
 WRITE_FAILURE_REASONS = ("QuotaRefuses", "FailedCreate", "FailedDelete", "FailedReconcile")
 # A new leader does not know of the old one's failures, so it records no recovery.
@@ -108,7 +109,7 @@ def _undeletable_content(view: View) -> Iterator[_Failure]:
 def _failed_reconciles(view: View, now: dt.datetime) -> Iterator[_Failure]:
     """Yield the failures that are recent and that their controller has not recovered from, the newest first."""
     for event in sorted(events_with_reason(view, events.FAILED_RECONCILE), key=_last_seen, reverse=True):
-        if now - _last_seen(event) > _FAILURE_EXPIRES_AFTER:
+        if now - past_time(_last_seen(event), now) > _FAILURE_EXPIRES_AFTER:
             return
         about = event.involved_object
         stored = view.stored(about.kind or "", about.namespace or "", about.name or "")

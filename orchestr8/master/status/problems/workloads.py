@@ -25,11 +25,11 @@ from orchestr8.master.state.events import FAILED_RECONCILE
 from orchestr8.master.status.problems.outages import mark_outages
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
+from orchestr8.util.clock import LONG_AGO, past_time
 
 _CLAIM_SECONDS = 30  # a claim may be created before its class, and provisioning takes time
 _REPORT_FAILED_JOB_FOR = dt.timedelta(days=1)
 _WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
-_LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
 def stuck_rollouts(view: View, now: dt.datetime) -> list[Problem]:
@@ -82,10 +82,10 @@ def _revision_of(obj: Object) -> int:
 
 def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield each CronJob whose last finished run failed, and each other Job that failed in the past day."""
-    for job, failure in view.derived(frozenset({"Job"}), _last_failures):
+    for job, failure in _last_failures(view, now):
         owner, since = controller_of(job), failure.last_transition_time
         is_run = owner is not None and owner.kind == "CronJob"
-        if is_run or now - (since or _LONG_AGO) < _REPORT_FAILED_JOB_FOR:
+        if is_run or now - past_time(since, now) < _REPORT_FAILED_JOB_FOR:
             namespace, why = job.metadata.namespace, failure.message or failure.reason
             afterwards = (
                 "the next successful run clears this" if is_run else f"then: orchestr8 delete {object_arguments(job)}"
@@ -102,12 +102,16 @@ def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
             )
 
 
-def _last_failures(view: View) -> list[tuple[Job, Any]]:
+def _finished_jobs(view: View) -> list[Job]:
+    return [job for job in view.list(Job) if has_condition(job, "Complete") or has_condition(job, "Failed")]
+
+
+def _last_failures(view: View, now: dt.datetime) -> list[tuple[Job, Any]]:
     last: dict[str | None, Job] = {}
-    for job in sorted(view.list(Job), key=lambda each: each.metadata.creation_timestamp or _LONG_AGO):
-        if has_condition(job, "Complete") or has_condition(job, "Failed"):
-            owner = controller_of(job)
-            last[owner.uid if owner is not None and owner.kind == "CronJob" else job.metadata.uid] = job
+    finished = view.derived(frozenset({"Job"}), _finished_jobs)
+    for job in sorted(finished, key=lambda each: past_time(each.metadata.creation_timestamp, now)):
+        owner = controller_of(job)
+        last[owner.uid if owner is not None and owner.kind == "CronJob" else job.metadata.uid] = job
     return [(job, find_condition(job, "Failed")) for job in last.values() if has_condition(job, "Failed")]
 
 
@@ -177,4 +181,4 @@ def object_arguments(obj: Object) -> str:
 def newest_event(view: View, obj: Object) -> Event | None:
     """Return the newest event other than FailedReconcile, which only repeats the more specific ones."""
     events = (each for each in reversed(events_about(view, obj.metadata.uid)) if each.reason != FAILED_RECONCILE)
-    return max(events, key=lambda each: (each.last_timestamp or _LONG_AGO, each.type == "Warning"), default=None)
+    return max(events, key=lambda each: (each.last_timestamp or LONG_AGO, each.type == "Warning"), default=None)

@@ -22,6 +22,7 @@ from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import claim_of, next_backup_at, status_in
 from orchestr8.store.view import View
+from orchestr8.util.clock import is_future, past_time
 from orchestr8.util.retries import Backoff
 
 _VERIFY_EVERY = dt.timedelta(days=30)
@@ -53,15 +54,23 @@ def obstacle(volume: PersistentVolume, node: Node) -> str:
     return "" if node.is_ready else f"node {node.metadata.name} is not ready"
 
 
-def retention(policy: BackupPolicy, backups: Sequence[BackupRecord], now: dt.datetime) -> Retention:
+def retention(
+    policy: BackupPolicy, backups: Sequence[BackupRecord], now: dt.datetime, skipped: dt.timedelta
+) -> Retention:
     """Return what to keep of one volume's backups.
 
     restic keeps only the last backup of each day, which would drop a manual backup made just before a risky change.
-    ``last`` is therefore raised until it covers every recent manual backup.
+    ``last`` is therefore raised until it covers every recent manual backup. If the clock has ``skipped`` time, the
+    current periods may not be real, so they displace no others.
     """
     keep = Retention(**(policy.keep or {}))
-    recent = [each.at for each in backups if each.is_manual and now - each.at < _KEEP_MANUAL_FOR]
-    covered = sum(each.at >= min(recent) for each in backups) if recent else 1
+    if skipped:
+        keep = Retention(**{name: count and count + 1 for name, count in msgspec.structs.asdict(keep).items()})
+    covered, made_at = 1, now
+    for count, backup in enumerate(reversed(backups), start=1):
+        made_at = min(made_at, backup.at)  # whatever its date, a backup is older than the next one
+        if backup.is_manual and now - skipped - made_at < _KEEP_MANUAL_FOR:
+            covered = count
     return msgspec.structs.replace(keep, last=max(keep.last, covered))
 
 
@@ -81,11 +90,11 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[DueRun]:
             continue
         status = status_in(target, volume)
         backup_at = (
-            _retry_at(status.failure, _BACKUP_BACKOFF)
+            _retry_at(status.failure, _BACKUP_BACKOFF, now)
             if status.failure
-            else next_backup_at(view, target, volume, claim)
+            else next_backup_at(view, target, volume, claim, now)
         )
-        times = ((backup_at, False), (_next_verification_at(status), True))
+        times = ((backup_at, False), (_next_verification_at(status, now), True))
         for at, is_trial in sorted((at, is_trial) for at, is_trial in times if at is not None and at <= now):
             if not (node := node_serving(view, volume)) or obstacle(volume, node):
                 break
@@ -106,10 +115,10 @@ def due_first_backups(view: View, namespace: str, now: dt.datetime) -> list[str]
     ]
 
 
-def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
+def _next_verification_at(status: VolumeBackupStatus, now: dt.datetime) -> dt.datetime | None:
     if status.last is None:
         return None
-    if status.verified is None:
+    if status.verified is None or is_future(status.verified.at, now):
         return status.last.at
     # A new backup is the remedy for a failed trial restore, so it is tried without the backoff.
     is_newer = status.last.at > status.verified.at or status.verified.last_backup not in ("", status.last.id)
@@ -118,8 +127,10 @@ def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
     if awaits_trial(status.last, status.verified):
         delay = min(dt.timedelta(hours=status.last.size_bytes // _TRIAL_BYTES_PER_HOUR), _TRIAL_DELAY_MAX)
         return max(status.last.at, status.verified.at + delay)
-    return _retry_at(status.verified, _VERIFY_BACKOFF) if status.verified.error else status.verified.at + _VERIFY_EVERY
+    if status.verified.error:
+        return _retry_at(status.verified, _VERIFY_BACKOFF, now)
+    return status.verified.at + _VERIFY_EVERY
 
 
-def _retry_at(failure: Attempt, backoff: Backoff) -> dt.datetime:
-    return failure.at + dt.timedelta(seconds=backoff.after(failure.failures))
+def _retry_at(failure: Attempt, backoff: Backoff, now: dt.datetime) -> dt.datetime:
+    return past_time(failure.at, now) + dt.timedelta(seconds=backoff.after(failure.failures))

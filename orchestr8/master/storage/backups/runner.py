@@ -126,7 +126,8 @@ class BackupRunner:
                 return
             repository = self._repository()
             policy = read_policy(bound.claim.metadata.annotations)
-            keep = plan.retention(policy, await self._own_backups(repository), self._deps.clock.now())
+            backups, clock = await self._own_backups(repository), self._deps.clock
+            keep = plan.retention(policy, backups, clock.now(), clock.skipped())
             request = restic_rpc.PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
             for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
                 data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)

@@ -137,7 +137,7 @@ def _in_trash(item: TrashItem) -> EarlierData:
 def _in_target(backups: Sequence[BackupRecord]) -> Iterator[EarlierData]:
     """Yield the last backup of each volume, newest first. One with a corrupt database is the last resort."""
     last = {each.volume_uid: each for each in sorted(backups, key=lambda each: not each.corrupt)}
-    for backup in sorted(last.values(), key=lambda each: each.at, reverse=True):
+    for backup in sorted(last.values(), key=backups.index, reverse=True):
         description = f"the backup target as backup {backup.id} ({backup.at:%Y-%m-%d %H:%M} UTC)"
         yield EarlierData(kind="backup", description=description, source=backup.id)
 

@@ -42,7 +42,7 @@ class TrashChecks:
         unread = {each.entry.id: each for each in self._items if each.location in survey.problems}
         items = unread | {each.entry.id: each for each in survey.items}
         relevant = (each for each in items.values() if (each.entry.origin.namespace, each.entry.origin.claim) in wanted)
-        self._items = sorted(relevant, key=lambda each: each.entry.trashed_at)
+        self._items = sorted(relevant, key=lambda each: each.entry.order)
         self._subjects, self._reuse_until = (missing, returned), trio.current_time() + _REUSE_SECONDS
 
     def problems(self, view: View) -> list[Problem]:

@@ -78,7 +78,7 @@ async def take_restore_point(
         held = list(existing.values())
         if migrating_image or not (notes.can_share(held, old, deps.clock.now()) or _was_taken_for(held, old, added)):
             reachable = [each for each in claims if each.claim.metadata.name in existing]
-            note = notes.build_note(deps.store.view(), old, deps.clock.now())
+            note = notes.build_note(deps.store.view(), old, deps.clock.now(), held)
             note |= {notes.MIGRATING_IMAGE: migrating_image[: notes.IMAGE_CHARS]} if migrating_image else {}
             note |= {_UPCOMING: " ".join(upcoming)[:_UPCOMING_CHARS]} if upcoming else {}
             failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]
@@ -107,7 +107,7 @@ async def _list_once_connected(
 
 def _was_taken_for(held: Sequence[Sequence[SnapshotInfo]], workload: notes.Workload, added: Collection[str]) -> bool:
     """Return whether the last point was requested for this change. Another one would contain the migration."""
-    last = max(notes.with_notes(each for snapshots in held for each in snapshots), key=notes.taken_at, default=None)
+    last = max(notes.with_notes(each for snapshots in held for each in snapshots), key=notes.order_of, default=None)
     return (
         last is not None
         and notes.fingerprint(workload) in notes.fingerprints_in(last)

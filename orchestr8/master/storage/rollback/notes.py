@@ -19,6 +19,7 @@ from orchestr8.api.workloads.revision_list import Revision, check_claims, revisi
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.store.view import View
+from orchestr8.util.clock import order_after
 
 Workload = Deployment | StatefulSet | DaemonSet
 WORKLOAD_TYPES: dict[str, type[Workload]] = {
@@ -76,13 +77,17 @@ def current_revision(view: View, workload: Workload) -> int:
     return max((each.number for each in revisions if fingerprint(workload, each) == fingerprint(workload)), default=0)
 
 
-def build_note(view: View, workload: Workload, now: dt.datetime) -> dict[str, str]:
+def build_note(
+    view: View, workload: Workload, now: dt.datetime, held: Iterable[Sequence[SnapshotInfo]]
+) -> dict[str, str]:
     """Return the note for a snapshot that is taken before the images of ``workload`` change."""
+    order = order_after(now, (order_of(each) for snapshots in held for each in with_notes(snapshots)))
     others = [each for each in workloads_in(view, workload.metadata.namespace) if name_of(each) != name_of(workload)]
     return {
         "workload": name_of(workload),
         "revision": str(current_revision(view, workload)),
         "time": now.isoformat(),  # the nodes' clocks may differ, so their times cannot order snapshots
+        **({"order": order.isoformat()} if order else {}),
         "images": " ".join(fingerprint(each) for each in [workload, *others][:_MAX_WORKLOADS]),
         "running": " ".join(images_of(workload.spec.template.spec))[:IMAGE_CHARS],  # outlives the revision
     }
@@ -93,7 +98,7 @@ def can_share(snapshots: Sequence[Sequence[SnapshotInfo]], workload: Workload, n
 
     A second snapshot could contain the other workload's migration, and enough of them would push out the first one.
     """
-    newest = [max(with_notes(each), key=taken_at, default=None) for each in snapshots]
+    newest = [max(with_notes(each), key=order_of, default=None) for each in snapshots]
     first = newest[0] if newest else None
     return (
         first is not None
@@ -110,14 +115,14 @@ def choose_snapshot(snapshots: Iterable[SnapshotInfo], workload: Workload, wante
     matches = [each for each in with_notes(snapshots) if wanted in fingerprints_in(each)]
     if not matches:
         return None
-    newest = max(matches, key=taken_at)
+    newest = max(matches, key=order_of)
     # If two workloads changed concurrently, only a workload's own snapshot is certain to precede its new pods.
     own = [
         each
         for each in matches
-        if each.note["workload"] == name_of(workload) and taken_at(newest) - taken_at(each) <= SHARING_WINDOW
+        if each.note["workload"] == name_of(workload) and abs(taken_at(newest) - taken_at(each)) <= SHARING_WINDOW
     ]
-    return max(own, key=taken_at, default=newest)
+    return max(own, key=order_of, default=newest)
 
 
 def changed_since(snapshot: SnapshotInfo, workloads: Iterable[Workload]) -> list[str]:
@@ -140,6 +145,11 @@ def recorded_fingerprint(snapshot: SnapshotInfo, workload: Workload) -> str:
 
 def taken_at(snapshot: SnapshotInfo) -> dt.datetime:
     return dt.datetime.fromisoformat(snapshot.note["time"])
+
+
+def order_of(snapshot: SnapshotInfo) -> dt.datetime:
+    """Return the key that sorts snapshots in the order in which they were taken, even if the clock was set back."""
+    return dt.datetime.fromisoformat(snapshot.note.get("order") or snapshot.note["time"])
 
 
 def with_notes(snapshots: Iterable[SnapshotInfo]) -> list[SnapshotInfo]:

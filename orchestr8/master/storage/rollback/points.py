@@ -15,7 +15,9 @@ from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.storage.rollback import notes
 from orchestr8.master.storage.rollback.notes import Workload
 from orchestr8.rpc.methods.volumes import SnapshotInfo
+from orchestr8.util.clock import to_seconds
 
+_RELEASE_DURATION_MAX = dt.timedelta(hours=1)  # a release command may run between a snapshot and its revision
 _OTHER_CHOICES = "omit --with-data, or restore a backup with `orchestr8 volume restore`"
 
 
@@ -49,7 +51,7 @@ class RestorePoints:
         self._current = notes.fingerprint(workload)
         self._all_current = {self._current, *map(notes.fingerprint, others)}
         self._revisions = {number: (notes.fingerprint(workload, each), each) for number, each in revisions.items()}
-        self._snapshots = sorted({each.id: each for each in notes.with_notes(snapshots)}.values(), key=notes.taken_at)
+        self._snapshots = sorted({each.id: each for each in notes.with_notes(snapshots)}.values(), key=notes.order_of)
         own = [(each, found) for each in self._snapshots if (found := notes.recorded_fingerprint(each, workload))]
         following = [*(found for _, found in own[1:]), self._current]
         self.points = [self._point(*each, after) for each, after in zip(own, following, strict=False)]
@@ -159,12 +161,22 @@ class RestorePoints:
         afterwards = notes.fingerprints_in(later[0]) if later else self._all_current
         return outgoing not in afterwards or outgoing in notes.fingerprints_in(target)
 
+    def _creation_order(self, revision: Revision) -> dt.datetime:
+        """Return the creation time or, if the clock had been set back, the order of the snapshot that preceded it."""
+        created = dt.datetime.fromisoformat(revision.metadata["creationTimestamp"])
+        preceding = (
+            to_seconds(notes.order_of(each))
+            for each in self._snapshots
+            if dt.timedelta() <= created - to_seconds(notes.taken_at(each)) <= _RELEASE_DURATION_MAX
+        )
+        return max([created, *preceding])
+
     def _oldest_first(self, *fingerprints: str) -> list[str]:
         """Sort images by their first use. A revision keeps its creation time when it is renumbered."""
 
         def first_use(fingerprint: str) -> tuple[float, int]:
             created = [
-                dt.datetime.fromisoformat(each.metadata["creationTimestamp"]).timestamp()
+                self._creation_order(each).timestamp()
                 for found, each in self._revisions.values()
                 if found == fingerprint
             ]

@@ -44,7 +44,13 @@ from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.rollback import notes, steps
-from orchestr8.master.storage.rollback.claims import call_nodes, create_snapshots, describe_failures, record_event
+from orchestr8.master.storage.rollback.claims import (
+    call_nodes,
+    create_snapshots,
+    describe_failures,
+    list_snapshots,
+    record_event,
+)
 from orchestr8.master.storage.rollback.compose_jobs import outdate_jobs_step
 from orchestr8.master.storage.rollback.notes import Workload
 from orchestr8.master.storage.rollback.plan import RollbackPlan, plan_rollback
@@ -147,11 +153,12 @@ async def _begin(run: OperationRun) -> None:
 
 
 async def _snapshot_present_data(deps: FeatureDeps, plan: RollbackPlan) -> RollbackRecord:
+    held, _ = await list_snapshots(deps, plan.claims, _NODE_SECONDS)
     view, name = deps.store.view(), notes.name_of(plan.workload)
     workload = _find_workload(view, plan.workload.metadata.namespace, name)
     if workload is None or notes.fingerprint(workload) != notes.fingerprint(plan.workload):
         raise Conflict(f"the image of {name} has just changed, so nothing was rolled back: try again")
-    note = notes.build_note(view, workload, deps.clock.now()) | {"restores": plan.snapshot.id}
+    note = notes.build_note(view, workload, deps.clock.now(), held.values()) | {"restores": plan.snapshot.id}
     undo_snapshot, failures = await create_snapshots(deps, plan.claims, note, _NODE_SECONDS)
     if failures:  # not retried, because each attempt stops the pods and may push out an older snapshot
         raise Conflict(f"cannot snapshot the present data, so nothing was rolled back: {describe_failures(failures)}")

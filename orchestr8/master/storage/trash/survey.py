@@ -71,5 +71,5 @@ async def survey_trash(
                 problems[export.address] = NO_NFS_NODE
             else:
                 nursery.start_soon(ask, reader.metadata.name, export)
-    items.sort(key=lambda item: (item.entry.trashed_at.timestamp(), item.entry.id))
+    items.sort(key=lambda item: (item.entry.order.timestamp(), item.entry.id))
     return TrashSurvey(items=tuple(items), problems=dict(sorted(problems.items())))

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Protocol
 
 import msgspec
-import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS
@@ -121,7 +120,9 @@ class ServiceAccountTokens:
             for uid in due if self._connection() is not None else ():
                 if uid in tasks:
                     tasks[uid].configuration_changed()
-            await trio.sleep_until(next_tick(_CHECK_SECONDS))
+            if await self._clock.sleep_unless_stepped(max(0.0, next_tick(_CHECK_SECONDS) - now)):
+                # By the new time, the tokens may have expired or not be valid yet.
+                self._tokens = {key: msgspec.structs.replace(kept, renew_at=now) for key, kept in self._tokens.items()}
 
     async def _token(self, pod: Pod, request: PodTokenRequest) -> bytes:
         key = (pod.metadata.uid, request)
@@ -163,5 +164,6 @@ class ServiceAccountTokens:
         except (IndexError, ValueError, msgspec.MsgspecError):
             return None
         renew = claims.iat + RENEWED_AFTER * (claims.exp - claims.iat)
-        left_seconds = renew - self._clock.now().timestamp()
+        now = self._clock.now().timestamp()
+        left_seconds = renew - now if claims.iat <= now else 0.0  # the clock may have been set back
         return _IssuedToken(token, self._clock.monotonic_seconds() + left_seconds)

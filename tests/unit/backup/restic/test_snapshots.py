@@ -2,11 +2,14 @@ from __future__ import annotations
 
 import datetime as dt
 
+import msgspec
 import pytest
 
+from orchestr8.api.storage.backup_policy import BackupPolicy
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import DATABASE_CHANGED, Retention
 from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots, files_tags
+from orchestr8.master.storage.backups.plan import retention
 
 START = dt.datetime(2030, 1, 1, 3, tzinfo=dt.UTC)
 NOTHING = Retention(last=0, daily=0, weekly=0, monthly=0)
@@ -58,3 +61,21 @@ def test_doubtful_backups_never_displace_the_last_sound_one(history: list[str], 
             snapshots.append(Snapshot(id=f"{word}{day}", time=snapshots[-1].time, hostname="orchestr8-note", tags=tags))
     expired = expired_snapshots(snapshots, "v", Retention(last=1, daily=0, weekly=0, monthly=0))
     assert expired == [each for each in snapshots if int(each.tag("run")) not in kept]
+
+
+def test_backups_from_both_sides_of_a_step_back_do_not_displace_each_other() -> None:
+    snapshots = [each for day in (1, 2, 3, 400, 401, 402, 403) for each in run(day)]
+    files, receipt = run(4)
+    order = f"order={(START + dt.timedelta(days=403, seconds=1)).isoformat()}"
+    snapshots += [msgspec.structs.replace(files, tags=(*files.tags, order)), receipt]
+    assert complete_backups(snapshots)[-1].id == "files4"
+    expired = expired_snapshots(snapshots, "v", Retention(last=1, daily=3, weekly=0, monthly=0))
+    assert [each.id for each in expired] == ["files1", "receipt1", "files400", "receipt400"]
+
+
+def test_jump_forward_prunes_nothing_that_the_policy_had_kept() -> None:
+    snapshots = [each for day in range(220) for each in run(day)]
+    expired = set(expired_snapshots(snapshots, "v", Retention()))
+    snapshots = [*(each for each in snapshots if each not in expired), *run(600)]
+    keep = retention(BackupPolicy(), [], START + dt.timedelta(days=600), dt.timedelta(days=380))
+    assert expired_snapshots(snapshots, "v", Retention()) and not expired_snapshots(snapshots, "v", keep)

@@ -121,7 +121,7 @@ def test_backup_expires_some_time_after_its_last_use():
     ages = {"used": 30, "recent": 13, "expired": 15}
     states = {name: rules.ImageBackupState(last_used=NOW - dt.timedelta(days=days)) for name, days in ages.items()}
     view = filled(image("used"), cron_job()).view()
-    kept = rules.without_expired(view, rules.ImageBackupRecord(images=states), NOW).images
+    kept = rules.without_expired(view, rules.ImageBackupRecord(images=states), NOW, NOW - rules.KEEP_UNUSED).images
     assert kept == {"used": rules.ImageBackupState(last_used=NOW), "recent": states["recent"]}
 
 

@@ -25,6 +25,7 @@ import trio
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.atomic_files import replace_file, sync_directory
+from orchestr8.util.clock import order_after
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
@@ -51,7 +52,9 @@ class TrashDirectory:
         """Unmount a generation and move it into the trash, as a plain volume even if it was replicated."""
         retire(generation)
         unmount_below(generation)
-        entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=dt.datetime.now(dt.UTC))
+        now = dt.datetime.now(dt.UTC)
+        order = order_after(now, (each.order for each in self.entries() if each.origin.claim == origin.claim))
+        entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=now, ordered_at=order)
         directory = self.root / entry.id
         directory.mkdir(parents=True, mode=0o700)
         replace_file(directory / _DESCRIPTION, msgspec.json.encode(entry))
@@ -67,7 +70,7 @@ class TrashDirectory:
             with contextlib.suppress(OSError, msgspec.DecodeError):
                 if _generation_in(directory) is not None:
                     entries.append(msgspec.json.decode((directory / _DESCRIPTION).read_bytes(), type=TrashEntry))
-        return sorted(entries, key=lambda entry: entry.trashed_at)
+        return sorted(entries, key=lambda entry: entry.order)
 
     def generation(self, entry_id: str) -> Path:
         """Return an entry's data. Raises VolumeFailed if there is no such entry."""

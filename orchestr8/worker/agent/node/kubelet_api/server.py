@@ -92,11 +92,12 @@ class KubeletServer:
         """Request a certificate for each new session, since the host's address may have changed, and before expiry."""
         renew_at = self._clock.now() if self._certified.is_set() else _NEVER  # a restart has forgotten the time
         while True:
+            checked_at = self._clock.now()
             with trio.move_on_after(
                 _RETRY_SECONDS if renew_at <= self._clock.now() else _RENEWAL_CHECK_SECONDS
             ) as timeout:
                 await self.session_began.wait()
-            if timeout.cancelled_caught and self._clock.now() < renew_at:
+            if timeout.cancelled_caught and checked_at <= self._clock.now() < renew_at:
                 continue
             try:
                 renew_at = await self._certify()

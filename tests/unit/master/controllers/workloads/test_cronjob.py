@@ -208,3 +208,13 @@ def test_job_with_an_invalid_label_is_not_created() -> None:
     clockwork = Clockwork(jobTemplate={"metadata": {"labels": {"chart": "a-1+2"}}, "spec": {"template": TEMPLATE}})
     (event,) = clockwork.at(20).events
     assert not clockwork.jobs() and event.reason == "FailedCreate" and '"a-1+2"' in event.message
+
+
+def test_runs_continue_after_a_clock_that_was_ahead_is_corrected() -> None:
+    clockwork = Clockwork(successfulJobsHistoryLimit=1)
+    clockwork.at(620)
+    clockwork.finish(620)
+    assert clockwork.at(22).wake_at == EPOCH + timedelta(minutes=25) and clockwork.jobs() == ["620"]
+    clockwork.at(25)
+    clockwork.finish(25)
+    assert clockwork.jobs() == ["25"] and clockwork.cron_job.status.last_successful_time == clockwork.now.wall

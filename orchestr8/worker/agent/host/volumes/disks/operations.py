@@ -146,7 +146,7 @@ class LinuxDisks:
             for snapshot in snapshots.list_snapshots(generation)
             if not snapshot.automatic or generation.parent.parent == self._directories.root
         ]
-        return sorted(found, key=lambda snapshot: snapshot.created_at)
+        return sorted(found, key=lambda snapshot: snapshot.order)
 
     def _delete_snapshot(self, snapshot: volume_rpc.SnapshotReference) -> None:
         with self._directories.lock(snapshot.volume):
