@@ -9,6 +9,7 @@ from __future__ import annotations
 import configparser
 import os
 import re
+import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -42,10 +43,12 @@ def reboot_reason(distribution: Distribution, kernel: str, root: Path, run: Read
         return reason
     if distribution.manager == "dnf":
         lines = run(["rpm", "--query", "--queryformat", "%{NAME} %{INSTALLTIME}\\n", *_CORE_PACKAGES])
-        times, booted = re.findall(r"(?m)^(\S+) (\d+)$", lines), _boot_seconds(root)
-        if updated := [name for name, seconds in times if int(seconds) > booted]:
-            return _describe_updates(updated)
-    return ""
+        times = [(name, float(seconds)) for name, seconds in re.findall(r"(?m)^(\S+) (\d+)$", lines)]
+    else:  # Debian's C library does not write /run/reboot-required
+        times = [("libc6", path.stat().st_mtime) for path in (root / "var/lib/dpkg/info").glob("libc6:*.list")]
+    # No reboot would clear an update that is dated in the future.
+    updated = [name for name, seconds in times if _boot_seconds(root) < seconds <= time.time()]
+    return _describe_updates(updated) if updated else ""
 
 
 def reboot_reason_from_files(kernel: str, root: Path) -> str:
@@ -69,7 +72,9 @@ def newer_kernel(running: str, installed: Iterable[str]) -> str:
         )
 
     def order(version: str) -> list[int]:
-        return [int(each) for each in re.findall(r"\d+", re.sub(r"\.(fc|el)\d.*", "", version))]
+        # Without the flavour, so that the 1 of +deb13.1 is not compared with the 64 of amd64.
+        release = re.sub(r"\.(fc|el)\d.*|(-\d*[a-z]\w*)+$", "", version)
+        return [int(each) for each in re.findall(r"\d+", release)]
 
     newer = (each for each in installed if flavour(each) == flavour(running) and order(each) > order(running))
     return max(newer, key=order, default="")

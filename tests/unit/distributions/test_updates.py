@@ -27,6 +27,12 @@ def write(root, path, text=""):
         ("6.1.0-9-cloud-amd64", "6.1.0-28-amd64", False),
         ("6.1.0-28-amd64", "6.12.38+deb13-amd64", True),
         ("6.12.38+deb13-amd64", "6.12.57+deb13+1-amd64", True),
+        ("6.12.90+deb13-amd64", "6.12.90+deb13.1-amd64", True),
+        ("6.12.90+deb13-cloud-amd64", "6.12.90+deb13.1-cloud-amd64", True),
+        ("6.12.90+deb13-arm64", "6.12.90+deb13.1-arm64", True),
+        ("6.12.90+deb13-arm64-16k", "6.12.90+deb13.1-arm64-16k", True),
+        ("6.12.90+deb13-amd64", "6.12.90+deb13+1-amd64", True),
+        ("6.12.4-arch1-1", "6.12.4-arch1-2", True),
         ("6.8.0-45-generic", "6.8.0-101-generic", True),
         ("6.8.0-45-generic", "6.8.0-101-generic-64k", False),
         ("6.6.51+rpt-rpi-v8", "6.6.51+rpt-rpi-2712", False),
@@ -39,6 +45,18 @@ def write(root, path, text=""):
 )
 def test_only_a_newer_kernel_of_the_same_flavour_counts(running, installed, is_newer):
     assert newer_kernel(running, [installed]) == (installed if is_newer else "")
+    assert not (is_newer and newer_kernel(installed, [running]))
+
+
+@pytest.mark.parametrize(
+    ("installed", "reason"), [(995, ""), (1020, "updates were installed since it booted: libc6"), (2**33, "")]
+)
+def test_debian_needs_a_reboot_for_a_c_library_that_is_newer_than_init(tmp_path, installed, reason):
+    write(tmp_path, "proc/stat", "cpu 1\nbtime 1000\n")
+    write(tmp_path, "proc/1/stat", f"1 (systemd) S {'0 ' * 20}")
+    write(tmp_path, path := "var/lib/dpkg/info/libc6:amd64.list")
+    os.utime(tmp_path / path, (installed, installed))
+    assert reboot_reason(DEBIAN, "6.1.0-9-amd64", tmp_path) == reason
 
 
 def test_debian_needs_a_reboot_for_its_flag_file_or_a_kernel(tmp_path):
