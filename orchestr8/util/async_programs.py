@@ -60,7 +60,7 @@ async def run_program(command: Command, *, seconds: float, stdin: bytes = b"", *
                 await program.send(stdin)
                 await program.close_input()
 
-        async with _in_background(feed):
+        async with in_background(feed):
             return await program.finish()
 
 
@@ -91,7 +91,7 @@ async def open_program(
 
     try:
         with trio.move_on_after(seconds) as timeout:
-            async with _in_background(read_stderr):
+            async with in_background(read_stderr):
                 yield RunningProgram(process, output, stderr_closed)
     finally:
         with trio.CancelScope(shield=True):
@@ -112,7 +112,7 @@ async def open_confined_view(directory: Path, *, writable: bool = False) -> Asyn
 
 
 @contextlib.asynccontextmanager
-async def _in_background(function: Callable[[], Any]) -> AsyncIterator[None]:
+async def in_background(function: Callable[[], Any]) -> AsyncIterator[None]:
     """Run a task during a block, without wrapping the block's own exception in a group."""
     failure = None
     async with trio.open_nursery() as nursery:

@@ -75,6 +75,20 @@ def test_pods_stay_reachable_after_the_worker_address_changes(cluster: Cluster, 
     w2.write(DROP_IN, written)
 
 
+@pytest.mark.slow
+def test_pod_on_the_hosts_network_is_probed_at_the_new_address(cluster: Cluster, here: Space) -> None:
+    w2 = cluster.lab["w2"]
+    probe = {"httpGet": {"port": 8099, "path": "/ready"}, "periodSeconds": 1}
+    server = container("trap exit TERM; httpd -f -p 8099 -h /tmp & wait", readinessProbe=probe)
+    here.create(pod("proxy", server, hostNetwork=True, nodeName="w2"))
+    here.pod_when("proxy", "runs", lambda each: each["status"]["phase"] == "Running")
+    with another_address(w2, "10.77.0.99") as now:
+        here.pod_when("proxy", "has the new address", lambda each: each["status"]["podIP"] == now)
+        cluster.kubectl("exec", "-n", here.name, "proxy", "--", "touch", "/tmp/ready")
+        here.pod_when("proxy", "is ready", lambda each: each["status"]["containerStatuses"][0]["ready"])
+    until("the node has its old address", lambda: internal_ip(cluster, "w2"), holds=lambda ip: ip == w2.ip)
+
+
 def _check_missing_configured_address_is_reported(cluster: Cluster, host: Host) -> None:
     host.write("/etc/orchestr8/worker.d/20-own.toml", f"[worker]\naddress = {json.dumps(host.ip)}\n")
     cluster.stop(host.name, "worker")

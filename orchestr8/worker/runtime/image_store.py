@@ -57,7 +57,7 @@ class RegistryTrust(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """The progress of a pull. Byte counts cover only layers of known size. ``downloading`` means more is to come."""
+    """A pull's progress. Byte counts cover only layers of known size. ``downloading`` is false while unpacking."""
 
     layers_done: int = 0
     layers: int = 0

@@ -26,6 +26,7 @@ from orchestr8.api.images.builds import PAUSE_IMAGE, ImageHealthCheck, read_deta
 from orchestr8.api.images.names import parse
 from orchestr8.distributions.host import install_command
 from orchestr8.logs import get_logger
+from orchestr8.util.async_programs import in_background
 from orchestr8.util.programs import run_program
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
@@ -40,7 +41,12 @@ from orchestr8.worker.runtime.image_store import (
     PullProgress,
     RegistryTrust,
 )
-from orchestr8.worker.runtime.podman_layers import layer_digests, manifest_digests, read_configuration
+from orchestr8.worker.runtime.podman_layers import (
+    incomplete_layers,
+    layer_digests,
+    manifest_digests,
+    read_configuration,
+)
 from orchestr8.worker.runtime.podman_service import reload_registries
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 from orchestr8.worker.runtime.registry_tags import tag_digest
@@ -59,6 +65,7 @@ class PullReport:
 
     def __init__(self) -> None:
         self.error = ""
+        self.unpacking: set[str] = set()
         self._rest = b""
         self._done: dict[str, bool] = {}  # in order of appearance
         self._bytes: dict[str, tuple[int, int]] = {}
@@ -83,7 +90,7 @@ class PullReport:
             layers=len(self._done),
             bytes_done=sum(current for current, _ in self._bytes.values()),
             bytes_total=sum(total for _, total in self._bytes.values()),
-            downloading=not self._done or not all(self._done.values()),
+            downloading=not self.unpacking and (not self._done or not all(self._done.values())),
         )
 
     def _parse_line(self, line: bytes) -> None:
@@ -110,6 +117,7 @@ _DOCKER_PREFIX = "/v1.40"
 _RESPONSE_BYTES_MAX = 64 * 1024
 _HALF_WRITTEN = re.compile(r'for image with ID "([0-9a-f]{64})" \(consider removing the image')
 _SYNC_SECONDS = 10.0
+_UNPACK_POLL_SECONDS = 1.0
 _LIST_TRIES = 5
 _WRITE_SECONDS = 1.0  # far longer than a pull takes between writing an image's record and its manifest
 
@@ -143,11 +151,10 @@ class PodmanImages:
     ) -> Image:
         headers = [("X-Registry-Auth", _auth_header(login))] if login is not None else []
         path = f"/images/create?{urlencode({'fromImage': reference})}"
-        report = PullReport()
-        async with open_podman_response(self._socket_path, "POST", path, prefix=_DOCKER_PREFIX, headers=headers) as (
-            status,
-            chunks,
-        ):
+        report, store = PullReport(), Path(await self.directory())
+        response = open_podman_response(self._socket_path, "POST", path, prefix=_DOCKER_PREFIX, headers=headers)
+        watcher = in_background(lambda: self._watch_unpacking(store, report, on_progress))
+        async with watcher, response as (status, chunks):
             async for chunk in chunks:
                 if report.feed(chunk):
                     on_progress(report.progress())
@@ -159,6 +166,15 @@ class PodmanImages:
             raise ImagePullFailed(f"cannot pull {reference}: the pull succeeded, but the image is not present")
         await self._sync_storage()
         return pulled
+
+    async def _watch_unpacking(self, store: Path, report: PullReport, on_progress: OnPullProgress) -> None:
+        """Podman reports a layer as downloading until it is unpacked. Unpacking any layer locks the whole store."""
+        while True:
+            await trio.sleep(_UNPACK_POLL_SECONDS)
+            layers = await trio.to_thread.run_sync(incomplete_layers, store, abandon_on_cancel=True)
+            if layers != report.unpacking:
+                report.unpacking = layers
+                on_progress(report.progress())
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         return await trio.to_thread.run_sync(tag_digest, parse(reference), trust, login, abandon_on_cancel=True)

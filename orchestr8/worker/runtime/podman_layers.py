@@ -134,6 +134,14 @@ def export_layer(store: Path, digest: str, blobs: Path) -> None:
         partial.unlink(missing_ok=True)
 
 
+def incomplete_layers(store: Path) -> set[str]:
+    """Return the IDs of the layers that Podman is unpacking, or none if the store cannot be read. This call blocks."""
+    try:
+        return {key for key, each in _read_index(store / _LAYERS).items() if each.get("flags", {}).get("incomplete")}
+    except (OSError, UnknownLayout):
+        return set()
+
+
 def layer_digests(store: Path) -> set[str]:
     """Return the digests by which Podman recognizes its layers, or nothing if they cannot be read. Blocking."""
     digests: set[str] = set()

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import base64
 import json
+import os
+import signal
+import time
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +17,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.images import server
 from tests.cluster.images.conftest import PLAIN, SECURE, Registry, Settings
 from tests.cluster.images.helpers import INSECURE, events, fails_with, pod_with_image, pull_secret, waiting
+from tests.cluster.lab import programs
 from tests.cluster.manifests import pod
 from tests.cluster.space import Space
 
@@ -235,3 +241,28 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
         step=0.5,
     )
     assert {used, by_hand} <= set(done.stdout.split())
+
+
+@pytest.mark.slow
+def test_slow_unpacking_is_not_blamed_on_the_registry(cluster: Cluster, here: Space, settings: Settings) -> None:
+    image = programs.push_on_busybox(cluster.lab, "many-files", {f"f/{n}": (b"x", 0o644) for n in range(10_000)})
+    settings.set(images={"pullProgressDeadlineSeconds": 5})
+
+    def freeze_unpacker() -> int | None:
+        for pid in cluster.lab["w1"].processes():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"storage-untar"):
+                    os.kill(pid, signal.SIGSTOP)
+                    return pid
+        return None
+
+    manifest = pod_with_image("slow-disk", image)
+    manifest["spec"]["nodeName"] = "w1"
+    here.create(manifest)
+    unpacker = until("Podman unpacks a layer", freeze_unpacker, holds=bool, seconds=60)
+    try:
+        time.sleep(12)  # the duration of the fault
+    finally:
+        os.kill(unpacker, signal.SIGCONT)
+    here.pod_when("slow-disk", "runs", is_live, seconds=120)
+    assert "Failed" not in dict(events(here, "slow-disk"))

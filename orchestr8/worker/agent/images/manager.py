@@ -278,17 +278,22 @@ class ImageManager:
 
     async def _pull_once(self, pull_name: str, login: PullCredentials | None, on_progress: OnPullProgress) -> Image:
         timeout = self._assignments().settings().spec.images.pull_progress_deadline_seconds
-        last = PullProgress()
+        last, unpack_timeout = PullProgress(), max(timeout, limits.IMAGE_UNPACK_SECONDS)
 
         def extend_deadline(progress: PullProgress) -> None:
             nonlocal last
             last = progress
             # Unpacking can go a long time without reporting progress, which is not the registry's fault.
-            scope.deadline = trio.current_time() + (timeout if progress.downloading else limits.IMAGE_UNPACK_SECONDS)
+            scope.deadline = trio.current_time() + (timeout if progress.downloading else unpack_timeout)
             on_progress(progress)
 
         with trio.CancelScope(deadline=trio.current_time() + timeout) as scope:
             return await self._store.pull(pull_name, login=login, on_progress=extend_deadline)
+        if not last.downloading:
+            raise ImagePullFailed(
+                f"cannot pull {pull_name}: this node did not unpack it within {unpack_timeout} s. Check its disk, or "
+                "raise spec.images.pullProgressDeadlineSeconds in the cluster settings above that"
+            )
         downloaded = f" after {last.text()}" if last.text() else ""
         raise ImagePullFailed(f"cannot pull {pull_name}: the registry sent nothing for {timeout} s{downloaded}")
 

@@ -119,6 +119,8 @@ class PodTask:
         before = self.pod.metadata
         self._forget_images(self.pod, pod)
         self._desired = msgspec.structs.replace(self._desired, pod=pod)
+        if pod.spec.host_network and self._observed.ips:  # probes, hooks and new containers follow the host's address
+            self._observed = msgspec.structs.replace(self._observed, ips=self._node.node_ips())
         if (pod.metadata.labels, pod.metadata.annotations) != (before.labels, before.annotations):
             self._observed = self._observed.with_configuration(follows=follows_pod_fields(pod))
         is_static = self.name.uid in self._context.assignments().static  # its mirror pod cannot stop it

@@ -19,8 +19,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, PodStatus, Probe
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
+from orchestr8.util.async_programs import in_background
 from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
+from orchestr8.util.wakeup import cancel_after_running
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
@@ -32,6 +34,7 @@ RecordProbeFailure = Callable[[str, str], None]
 STARTING = "Startup probe has not passed yet"  # the start of a message that is no cause for a warning
 _NORMAL_START_SECONDS = 60.0
 _START_MESSAGES_MAX = 5
+_STALL_SECONDS = 0.5
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
 _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
 _DURATION_BOUNDS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)  # the kubelet's buckets
@@ -238,21 +241,36 @@ async def _probe_once(
 ) -> tuple[ProbeCounts, str]:
     """Return the new counts, and why the probe failed."""
     problem, started_at = "", trio.current_time()
-    # An exec probe enforces its own timeout, which must exclude the runtime's delays.
-    with trio.move_on_after(math.inf if probe.exec is not None else probe.timeout_seconds or 1) as scope:
-        try:
-            await attempt(probe)
-        except ProbeErrored as error:
-            totals.record("unknown", trio.current_time() - started_at)
-            if not counts.errored:
-                record_failure(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
-            return msgspec.structs.replace(counts, errored=True), ""
-        except ProbeFailed as error:
-            problem = error.message or "failed"
-    if scope.cancelled_caught:
-        problem = f"timed out after {probe.timeout_seconds or 1} s"
+    try:
+        # An exec probe enforces its own timeout, which must exclude the runtime's delays.
+        await (attempt(probe) if probe.exec is not None else _attempt_with_timeout(probe, attempt))
+    except ProbeErrored as error:
+        totals.record("unknown", trio.current_time() - started_at)
+        if not counts.errored:
+            record_failure(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
+        return msgspec.structs.replace(counts, errored=True), ""
+    except ProbeFailed as error:
+        problem = error.message or "failed"
     totals.record("failed" if problem else "successful", trio.current_time() - started_at)
     return count_result(counts, probe, not problem), problem
+
+
+async def _attempt_with_timeout(probe: Probe, attempt: Attempt) -> None:
+    seconds = probe.timeout_seconds or 1
+    deadline = trio.current_time() + seconds
+    timeout = trio.CancelScope()
+    async with in_background(partial(cancel_after_running, timeout, seconds)):
+        with timeout:
+            await attempt(probe)
+    if timeout.cancelled_caught:
+        raise _timeout_error(seconds, deadline)
+
+
+def _timeout_error(seconds: float, deadline: float) -> ProbeFailed:
+    """A worker that notices the timeout late was stalled, and may have missed the answer."""
+    if trio.current_time() - deadline > _STALL_SECONDS:
+        return ProbeErrored("it timed out while the worker itself was stalled: check the node's load")
+    return ProbeFailed(f"timed out after {seconds} s")
 
 
 async def run_handler(
@@ -294,30 +312,32 @@ async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime, t
     try:
         with trio.fail_after(timeout_seconds + limits.PODMAN_CALL_SECONDS):
             async with runtime.exec(container_id, ExecSpec(command=command)) as session:
-                in_time = await _read_output(session, output, timeout_seconds)
-                code = await session.exit_code() if in_time else None
+                timeout = await _read_output(session, output, timeout_seconds)
+                code = await session.exit_code() if timeout is None else None
     except (trio.TooSlowError, DeadlineExceeded) as error:
         raise ProbeErrored(f"the runtime did not run the command within {limits.PODMAN_CALL_SECONDS} s") from error
     except RuntimeUnavailable as error:
         raise ProbeErrored(error.message) from error
     except Orchestr8Error as error:
         raise ProbeFailed(error.message) from error
-    if code is None:
-        raise ProbeFailed(f"timed out after {timeout_seconds} s")
+    if timeout is not None:
+        raise timeout
     if code != 0:
         raise ProbeFailed(output.decode(errors="replace").strip() or f"command exited with code {code}")
 
 
-async def _read_output(session: ExecSession, output: bytearray, timeout_seconds: float) -> bool:
-    """Read all of the output. Return False as soon as the process has run for longer than the timeout."""
+async def _read_output(session: ExecSession, output: bytearray, timeout_seconds: float) -> ProbeFailed | None:
+    """Read all of the output. Return an error as soon as the process has run for longer than the timeout."""
     left_seconds = timeout_seconds
-    while left_seconds > _AGE_RESOLUTION_SECONDS:
-        with trio.move_on_after(left_seconds):
+    while True:
+        with trio.move_on_after(left_seconds) as scope:
             while (chunk := await session.receive()) is not None:
                 output += chunk[1][: OUTPUT_BYTES_MAX - len(output)]
-            return True
+            return None
+        error = _timeout_error(timeout_seconds, scope.deadline)
         left_seconds = timeout_seconds - await session.running_seconds()
-    return False
+        if left_seconds <= _AGE_RESOLUTION_SECONDS:
+            return error
 
 
 async def _http_get(action: HTTPGetAction, container: Container, ip: str, host: Host) -> None:

@@ -107,3 +107,14 @@ async def test_http_hooks_can_target_other_pods(autojump_clock: MockClock) -> No
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: bool(w.cluster.finished))
         assert requests[1:] == [("/stopping", "10.70.1.9", 8080)]
+
+
+async def test_probes_on_the_hosts_network_follow_its_address(autojump_clock: MockClock) -> None:
+    dialed = set()
+    async with world() as w:
+        w.host.http = lambda request: dialed.add(request.host) or 200
+        w.cluster.put(pod(containers=(container(readiness_probe=Probe(**HTTP)),), host_network=True))
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        w.network.moved_to = ("10.0.0.77",)
+        await w.cluster.until(lambda: "10.0.0.77" in dialed)
+        assert len(dialed) == 2 and w.cluster.restarts("uid-web") == 0

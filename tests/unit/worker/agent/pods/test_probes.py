@@ -213,3 +213,20 @@ async def test_metrics_count_each_result_across_restarts(autojump_clock: MockClo
     assert counts[0].labels.items() >= {"namespace": "n", "pod": "p", "pod_uid": "u", "container": wanted.name}.items()
     durations = {each.labels["probe_type"]: each.value for each in samples if each.name.endswith("_seconds_sum")}
     assert durations == {"Startup": pytest.approx(0.4), "Readiness": 0, "Liveness": 0}
+
+
+@pytest.mark.parametrize(
+    ("stall_seconds", "answer_seconds", "result"), [(5, 0.2, "successful"), (5, 9, "unknown"), (0, 9, "failed")]
+)
+async def test_stalled_worker_does_not_fail_a_probe(autojump_clock, stall_seconds, answer_seconds, result):
+    async def attempt(probe):
+        await trio.sleep(0.01)
+        autojump_clock.jump(stall_seconds)
+        await trio.sleep(answer_seconds)
+
+    states, totals = [], defaultdict(ProbeTotals)
+    probed = container(liveness_probe=Probe(failure_threshold=1))
+    with trio.move_on_after(60):
+        await run_probes(probed, ProbeState(container_id="c"), attempt, states.append, lambda *_: None, totals)
+    assert set(totals["Liveness"].results) == {result}
+    assert any(each.unhealthy for each in states) == (result == "failed")
