@@ -13,7 +13,7 @@ from orchestr8.api.well_known import REVISION_HISTORY
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY, Document, Revision
 from orchestr8.errors import Conflict, NotFound
 
-_ALONE = "To roll back one service: orchestr8 rollback deploy/SERVICE"
+_ALONE = "To roll back one service: orchestr8 rollback deploy/SERVICE -n NAMESPACE"
 
 
 class ServiceRevisions(NamedTuple):

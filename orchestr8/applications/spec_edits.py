@@ -95,22 +95,25 @@ def follow_request(spec: ApplicationSpec, release: ReleaseRequest, args: dict[st
     return msgspec.convert(request, FollowRequest)
 
 
-def edit_problems(name: str, new: ApplicationSpec, old: ApplicationSpec | None) -> list[Cause]:
+def edit_problems(namespace: str, name: str, new: ApplicationSpec, old: ApplicationSpec | None) -> list[Cause]:
     """Return the errors of an edit. The objects may have given ``old`` some errors, which do not count."""
     known = set(_problems(name, old)) if old else set()
-    problems = [*_ineffective_changes(name, new, old), *(each for each in _problems(name, new) if each not in known)]
+    problems = list(_ineffective_changes(namespace, name, new, old))
+    problems += (each for each in _problems(name, new) if each not in known)
     return [Cause(*each) for each in dict.fromkeys(problems)]
 
 
-def _ineffective_changes(name: str, new: ApplicationSpec, old: ApplicationSpec | None) -> Iterator[tuple[str, str]]:
-    deploy = f"run `orchestr8 deploy DIRECTORY --name {name}`"
+def _ineffective_changes(
+    namespace: str, name: str, new: ApplicationSpec, old: ApplicationSpec | None
+) -> Iterator[tuple[str, str]]:
+    deploy = f"run `orchestr8 deploy DIRECTORY --name {name} -n {namespace}`"
     is_project = new.source.compose or (old and old.source.compose)
     for field in differing_fields(new, old or _NOTHING):
         path = f"spec.{_JSON_NAMES[field]}"
         if is_project and not (new.source.git and field in _PROJECT_FIELDS):
             yield path, f"the Compose file decides this: change it, and {'push it' if new.source.git else deploy}"
         elif is_project and field == "hosts" and not new.hosts:
-            yield path, f"to stop serving a project's last host name, run `orchestr8 delete ingress {name}-ingress`"
+            yield path, f"to remove a project's last host, run `orchestr8 delete ingress {name}-ingress -n {namespace}`"
         elif new.source.upload and (old is None or field == "source"):
             yield "spec.source", f"the cluster does not have the files of an upload: {deploy}"
 

@@ -117,7 +117,8 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
         return [name]
     if resource.kind != "Deployment" and not resource.is_application:
         raise BadRequest(
-            f"only an application or a Deployment has releases. To roll {what} back: orchestr8 rollout undo {what}"
+            f"only an application or a Deployment has releases. To roll {what} back: "
+            f"orchestr8 rollout undo {what} -n {cluster.namespace}"
         )
     if releases := unfinished_releases(cluster, cluster.namespace, name):
         return [each["metadata"]["name"] for each in releases]

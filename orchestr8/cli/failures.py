@@ -45,7 +45,7 @@ EXIT_CODES = {
 # error code -> (exit code, hint)
 _EXIT_CODES_AND_HINTS: dict[str, tuple[int, str]] = {
     errors.NotFound.code: (NOT_FOUND, ""),  # _list_hint supplies the hint
-    errors.AlreadyExists.code: (4, "update the existing object with `orchestr8 apply`, or choose another name"),
+    errors.AlreadyExists.code: (4, "update the existing object with `orchestr8 apply -f FILE`, or choose another name"),
     errors.Conflict.code: (4, ""),
     errors.Expired.code: (4, "try again"),
     errors.Unauthenticated.code: (DENIED, "get a new kubeconfig with `orchestr8 kubeconfig` on a master"),
@@ -53,8 +53,8 @@ _EXIT_CODES_AND_HINTS: dict[str, tuple[int, str]] = {
     errors.Unavailable.code: (UNREACHABLE, "check which masters are up with `orchestr8 status`"),
     errors.OlderMasters.code: (UNREACHABLE, ""),
     errors.TooManyRequests.code: (UNREACHABLE, "the cluster is busy: try again in a moment"),
-    errors.DeadlineExceeded.code: (TIMED_OUT, "the operation may still be in progress: check with `orchestr8 get`"),
-    errors.OutcomeUnknown.code: (8, "the change may have been applied: check with `orchestr8 get` before retrying"),
+    errors.DeadlineExceeded.code: (TIMED_OUT, "the operation may still be running: check with `orchestr8 get KIND`"),
+    errors.OutcomeUnknown.code: (8, "the change may have been applied: run `orchestr8 get KIND` before retrying"),
     errors.BadRequest.code: (FAILED, ""),
     errors.Invalid.code: (INVALID_MANIFEST, ""),
     "InvalidManifest": (INVALID_MANIFEST, ""),  # manifests/manifest_text.py
@@ -130,7 +130,7 @@ def _namespace_hint(error: Orchestr8Error) -> str:
     if found := re.search(r"new content in namespace ([a-z0-9-]+) because it is being terminated", error.message):
         return f"wait until the namespace is gone, then try again: orchestr8 wait --for=delete namespace/{found[1]}"
     if "exceeded quota: " in error.message or "failed quota: " in error.message:
-        return "see the limits with `orchestr8 describe quota`, and free some or ask an administrator to raise them"
+        return "see the limits with `orchestr8 describe quota -n NAMESPACE`, and free some or have them raised"
     found = re.search(r'; the user can (\S+) (\S+) in the namespace "([a-z0-9-]+)"$', error.message)
     if not found or not isinstance(error, errors.Forbidden):
         return ""

@@ -39,7 +39,8 @@ def wait_for_answer(cluster: Cluster, requested: Source, wait_seconds: float) ->
     with output.ProgressLine() as progress:
         while current["id"] != requested["id"] or current["status"]["answered"] < requested["requested"]:
             if cluster.clock.monotonic_seconds() >= deadline:
-                raise Failure(f"timed out waiting for source {name} to sync", "orchestr8 source list", TIMED_OUT)
+                hint = f"orchestr8 source list {name} -n {cluster.namespace}"
+                raise Failure(f"timed out waiting for source {name} to sync", hint, TIMED_OUT)
             progress.update(f"syncing source/{name}")
             cluster.clock.sleep(_POLL_SECONDS)
             current = find_source(cluster, name) or current

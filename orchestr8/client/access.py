@@ -109,7 +109,7 @@ def load(paths: Iterable[Path] | None = None, context: str | None = None) -> Acc
     user_file, user = _find_entry(documents, "users", str(context_entry.get("user", "")))
     if "auth-provider" in user:
         raise ConfigError(
-            f"{user_file}: auth-provider is not supported: use `orchestr8 login`, a certificate or a token"
+            f"{user_file}: auth-provider is not supported: use `orchestr8 login URL`, a certificate or a token"
         )
     return Access(
         servers=_servers(cluster_file, cluster),

@@ -39,7 +39,7 @@ def read_build(project: Project, name: str) -> BuildSection:
     build, where = service["build"], f"services.{name}.build"
     for key in filter(build.get, UNSUPPORTED_BUILD_KEYS):
         raise BadRequest(
-            f"{where}.{key} is not supported: remove it, or use `orchestr8 image load` with your own build"
+            f"{where}.{key} is not supported: remove it, or use `orchestr8 image load FILE` with your own build"
         )
     secrets = {each.get("target") or each["source"]: each["source"] for each in build.get("secrets", ())}
     for source in secrets.values():

@@ -114,7 +114,7 @@ class _Converter:
             checks |= self._use_image_checks(frontend, converted)
             frontends.use_rolling_updates(written, frontend, converted)
         elif written.settings.hosts and not self._site:
-            converted.warnings.append("x-orchestr8.hosts: these names are not served: use `orchestr8 deploy .` instead")
+            converted.warnings.append("x-orchestr8.hosts: these names are not served: use `orchestr8 deploy DIR`")
         for *_, workload in converted.services.values():
             record_origin(workload, self._options.origin)
         if self._up.docker_host:

@@ -45,7 +45,7 @@ _NETWORK = _ignored("all pods are on the cluster's network")
 _LABELS = _ignored("labels are supported only on services")
 _MODELS = _rejected("there is no model runner: run the model's server as a service")
 _TEMPLATE = _rejected("templates are not expanded: put the values in the file")
-_ROLLBACK = _ignored("a failed update stops; roll it back with `orchestr8 rollout undo`", "pause", 0)
+_ROLLBACK = _ignored("a failed update stops; roll it back with `orchestr8 rollout undo app/PROJECT`", "pause", 0)
 _RESTARTS = _ignored("containers restart with a backoff from 10 s to 5 min")
 _HOOK_CONTEXT = _rejected("a hook always runs with its container's settings", False)
 

@@ -156,7 +156,8 @@ class Networking:
             if address.startswith("127.") or address == "::1":
                 forward = f"deploy/{object_name(self._name)} {number or ''}:{port['target']}"
                 self._notes.ignore(
-                    "ports", f"pods cannot be published on {address}; use `orchestr8 port-forward {forward}`"
+                    "ports",
+                    f"pods cannot be published on {address}; use `orchestr8 port-forward {forward} -n NAMESPACE`",
                 )
             elif why := HostReservations().port_problem(port["protocol"].upper(), number or 0):
                 self._notes.refuse("ports", f"{why}: publish a different port")

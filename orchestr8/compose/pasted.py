@@ -13,7 +13,7 @@ from orchestr8.manifests.manifest_text import ManifestError
 from orchestr8.util import text_files
 
 _FILE = "compose.yaml"
-_USE_COMMAND = "or run `orchestr8 deploy` in the project's directory"
+_USE_COMMAND = "or run `orchestr8 deploy DIR` with the project's directory"
 _NO_FILES = f"a pasted project cannot use other files: put their content in the Compose file, {_USE_COMMAND}"
 _TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")  # mounted from the pod's node
 

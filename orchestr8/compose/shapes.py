@@ -135,7 +135,7 @@ def _fields(value: dict[str, Any], shape: dict[str, Shape], path: str) -> dict[s
 
 def _suggestion(key: str, shape: dict[str, Shape], item: Any, *, is_top: bool) -> str:
     if is_top and key in ("apiVersion", "kind"):
-        return ": this is a Kubernetes manifest; use `orchestr8 apply -f`"
+        return ": this is a Kubernetes manifest; use `orchestr8 apply -f FILE`"
     if is_top and isinstance(item, dict) and ("image" in item or "build" in item):
         return ": a service belongs under `services:`"
     similar = difflib.get_close_matches(key.lower(), shape, n=1)

@@ -176,7 +176,7 @@ class CertificateService:
             known = ", ".join(sorted(self._roster.addresses()))
             raise BadRequest(
                 f"there is no master {request.name!r} yet (the masters are {known}), and its host runs a version "
-                f"that does not report its address: run orchestr8 master add {request.name} ADDRESS first"
+                f"that does not report its address: run `orchestr8 master add {request.name} ADDRESS` first"
             )
         csr = certificates.read_request(request.csr_pem)
         if request.role == "worker":

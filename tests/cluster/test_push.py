@@ -57,7 +57,7 @@ def test_pushes_are_released_superseded_and_undone(cluster, shop, tmp_path):
         cluster.api.request("POST", webhook, {})
         return commit
 
-    with git_server(tmp_path, tls=True, host="10.77.0.1", inside=cluster.inside) as repository:
+    with git_server(tmp_path, tls=True, object_format="sha256", host="10.77.0.1", inside=cluster.inside) as repository:
         repository.login = "ann:sesame"
         values = {"username": "ann", "password": "sesame", "ca.crt": repository.authority_pem.decode(), "n": "hunter2"}
         shop.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "git"}, "stringData": values})
@@ -66,6 +66,7 @@ def test_pushes_are_released_superseded_and_undone(cluster, shop, tmp_path):
         command = 'echo "migrating in $MODE"; ! grep -q broken /site/index.html && ! test -e /site/notes'
         options = ["--branch=main", "--path=web", "--secret=git", "--every=1h", "--build-arg=COLOUR=red"]
         options += ["--env=MODE=blue", "--build-secret=id=token,secret=git,key=n", f"--release-command={command}"]
+        repository.url = repository.url.replace("//", "//ann@").removesuffix(".git")  # as copied from a browser
         output = cli("deploy", repository.url, *options)
         assert "| migrating in blue" in output and served() == "v1"
         webhook = re.search(r"/orchestr8/v1/wake/\S+", output)[0]

@@ -48,7 +48,8 @@ class NetworkSettings(ApiStruct, frozen=True, kw_only=True):
     ] = None
     vxlan_port: Annotated[Int32 | None, about("UDP port for VXLAN. Defaults to 4789.")] = None
     key_generation: Annotated[
-        Int32 | None, about("Increment to make every node generate new WireGuard keys: orchestr8 network rotate-keys.")
+        Int32 | None,
+        about("Increment to make every node generate new WireGuard keys: `orchestr8 network rotate-keys`."),
     ] = None
     pod_cidr_v6: Annotated[
         str | None, about("IPv6 CIDR for pods, such as fd00:70::/48; each node gets a /64. Unset means IPv4 only.")

@@ -60,7 +60,7 @@ class SecuritySettings(ApiStruct, frozen=True, kw_only=True):
     ] = None
     encryption_key_generation: Annotated[
         Int32 | None,
-        about("Increment to make every host generate a new key for its data on disk: orchestr8 secrets rotate-key."),
+        about("Increment to make every host generate a new key for its data on disk: `orchestr8 secrets rotate-key`."),
     ] = None
 
 

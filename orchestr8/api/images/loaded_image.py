@@ -122,7 +122,7 @@ def check_loaded_image(errors: FieldErrors, image: LoadedImage) -> None:
 
 def check_loaded_image_update(errors: FieldErrors, old: LoadedImage, new: LoadedImage) -> None:
     if new.spec.blobs != old.spec.blobs:
-        errors.forbidden("spec.blobs", "field is immutable: load a different image with `orchestr8 image load`")
+        errors.forbidden("spec.blobs", "field is immutable: load a different image with `orchestr8 image load FILE`")
 
 
 def _loaded_image_row(image: LoadedImage, now: dt.datetime) -> list[Cell]:

@@ -209,3 +209,9 @@ OLD_CLASS = "volume.beta.kubernetes.io/storage-class"  # annotation that predate
 def class_of(obj: PersistentVolumeClaim | PersistentVolume) -> str | None:
     """Return the object's StorageClass, or None if it has none. As in Kubernetes, the annotation wins."""
     return obj.metadata.annotations.get(OLD_CLASS, obj.spec.storage_class_name)
+
+
+def claim_arguments(volume: PersistentVolume) -> str:
+    """Return the command-line arguments that select the volume's claim."""
+    claim = volume.spec.claim_ref
+    return f"{claim.name} -n {claim.namespace}" if claim else "CLAIM"

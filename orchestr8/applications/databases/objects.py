@@ -117,8 +117,8 @@ def database_objects(request: DatabaseRequest, live: Mapping[str, Document], pas
     engine, claim = ENGINES[request.engine], object_names(request, live.get("Deployment"))[CLAIM]
     if "Deployment" in live and CLAIM not in live:
         raise Conflict(
-            f"the claim of database {request.name} was deleted. To bring it back with its data: orchestr8 revert "
-            f"pvc/{claim} -n {request.namespace}. To start empty, delete the database first"
+            f"the claim of database {request.name} was deleted. To bring it back with its data: `orchestr8 revert "
+            f"pvc/{claim} -n {request.namespace}`. To start empty, delete the database first"
         )
     selector, port = {DATABASE_LABEL: request.name}, {"port": engine.port}
     # The host has no namespace, so that the applications in a copy of the namespace use the copy of the database.

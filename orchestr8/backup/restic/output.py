@@ -155,7 +155,7 @@ class Diagnostics:
         if "repository contains errors" in self.details:
             advice = (
                 ". The claim's repository is damaged. To start a new one, rename its directory volumes/NAMESPACE/CLAIM "
-                "in the target, and run `orchestr8 volume backup CLAIM`"
+                "in the target, and run `orchestr8 volume backup CLAIM -n NAMESPACE`"
             )
         if "unable to start the sftp session" in self.details:  # restic often exits before it passes on ssh's reason
             advice = ". Check that the server is up, accepts the Secret's ssh-privatekey and matches its known_hosts"

@@ -123,7 +123,7 @@ class TakeoverSurvey:
         if self._firewall and not self.firewall_to_open:
             yield f"{self._firewall} is active: check that it allows the ports of Ingress"
         if self.sizes and (chosen := claims.fallback_class(self._objects)):
-            yield f"the claims get the class {chosen}; to change it afterwards, use `orchestr8 volume move --class`"
+            yield f"the claims get the class {chosen}; to change it afterwards, see `orchestr8 volume move --help`"
 
     def _check_space(self, node: Object) -> None:
         """A full disk would also stop the project in Docker."""
@@ -155,7 +155,8 @@ def _find_this_node(objects: ProjectObjects) -> tuple[str, Object]:
     if not hostname or not (node := next(objects.cluster.list(objects.resource("Node"), None, **query), None)):
         raise Failure(
             "this host is not a node of the cluster, or you are not an administrator",
-            "join Docker's host to the cluster with `orchestr8 join`, and use an administrator's kubeconfig there",
+            "join Docker's host to the cluster with "
+            "`orchestr8 join ADDRESS TOKEN`, and use an administrator's kubeconfig there",
         )
     if not document_is_ready(node) or node.get("spec", {}).get("unschedulable"):
         raise Failure(f"node {object_key(node)[1]} is not ready, or is cordoned", "orchestr8 status")

@@ -46,7 +46,7 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     has just reported them.
     """
     if os.geteuid():
-        hint = f"sudo {suggested_commands.program()} doctor, or: {suggested_commands.program()} doctor --all"
+        hint = f"sudo {suggested_commands.program()} doctor  # or: {suggested_commands.program()} doctor --all"
         raise Failure("only root can check this host", hint, DENIED)
     own, answers, probed = roles_here(), [], dict[tuple[str, int], PortOfHost]()
     master = local_master_settings(None, None)

@@ -96,7 +96,7 @@ def _volume_names(directory: Path) -> list[str]:
 def _require_no_claims(settings: WorkerSettings) -> None:
     directory = Path(settings.worker.data_dir) / _CLAIMS
     if _volume_names(directory):
-        hint = "move them first, from a master (orchestr8 volume list, volume move), or abandon them with --force"
+        hint = "move them first, from a master (orchestr8 volume move --help), or abandon them with --force"
         raise Failure(f"node {settings.worker.name} stores the data of volume claims in {directory}", hint, 4)
 
 

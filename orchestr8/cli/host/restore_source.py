@@ -122,12 +122,12 @@ class RestoreSource:
             echo(
                 "\nThe data of volumes was not restored. If their nodes are lost, repeat this command with --force "
                 "--with-volumes before\nyou start the master, or later run for each claim:\n"
-                "  orchestr8 volume restore CLAIM --from latest --to NODE"
+                "  orchestr8 volume restore CLAIM -n NAMESPACE --from latest --to NODE"
             )
             return
         echo(
             "\nAs soon as a node is ready, each volume is restored from the target, unless its node still has the "
-            "data.\nWatch:  orchestr8 volume list; orchestr8 status"
+            "data.\nWatch:  orchestr8 volume list && orchestr8 status"
         )
 
 

@@ -170,7 +170,7 @@ def job_progress(job: Document) -> tuple[bool, str]:
     if "Failed" in true_conditions:
         raise Failure(
             f"job {name} has failed: {true_conditions['Failed'].get('message', '')}",
-            f"for details: orchestr8 logs job/{name}",
+            f"for details: orchestr8 logs job/{name} -n {job['metadata']['namespace']}",
         )
     if "Complete" in true_conditions:
         return True, f"job {name} is complete: {succeeded} succeeded"

@@ -84,7 +84,7 @@ def masters_among(hosts: Sequence[ObservedHost]) -> list[ObservedHost]:
     _raise_conflicts(
         f"{host} belongs to a different cluster than {joined[0][0]}"
         + (
-            ", and clusters cannot be merged: omit one of them, and copy its objects with `orchestr8 export`"
+            ", and clusters cannot be merged: omit one of them, and copy its objects with `orchestr8 export FILE`"
             if host.has_run_up or joined[0][0].has_run_up
             else ": omit it, or run on that host: orchestr8 leave"
         )
@@ -125,7 +125,7 @@ def plan_growth(
     elif not masters:
         raise Conflict(
             f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is one of "
-            "its masters: add one, or restore the cluster with `orchestr8 cluster create --restore`"
+            "its masters: add one, or restore the cluster with `orchestr8 cluster create --restore URL`"
         )
     elif first_master_steps := _resume_first_master(masters, hosts):
         steps = first_master_steps
@@ -346,7 +346,7 @@ def _host_problems(hosts: Sequence[ObservedHost]) -> Iterator[str]:
     named: dict[tuple[str, str], ObservedHost] = {}
     for host in hosts:
         if not host.has_systemd:
-            yield f"systemd is not running on {host}: set it up manually with `orchestr8 join`"
+            yield f"systemd is not running on {host}: set it up manually with `orchestr8 join ADDRESS TOKEN`"
         if host.has_run_up and host.wanted.roles == ("worker",):
             yield f"{host} has a cluster from `orchestr8 up`: to keep and extend it, add the host to --masters too"
         if host.wanted.address and host.wanted.address not in host.addresses and not host.roles:

@@ -189,7 +189,7 @@ def _set_issuer(
         _create_or_patch(cluster, _BINDINGS, name, {"roleRef": role, "subjects": subjects})
         echo(f"members of {', '.join(groups)} are cluster administrators (clusterrolebinding {name})")
     elif old_entry is None:
-        echo("users need a role: repeat the command with --admin-group, or use `orchestr8 create rolebinding`")
+        echo("users need a role: repeat the command with --admin-group, or see `orchestr8 create rolebinding --help`")
     if old_entry is None:
         for other in issuers_by_url(old):
             output.print_warnings([f"{other} is still accepted: to remove it, run `orchestr8 auth oidc unset {other}`"])

@@ -97,7 +97,7 @@ def _set_approval(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender
         if opposite in types:
             raise BadRequest(f"request {item.name} is already {_DONE[opposite]}, which cannot be undone")
         if decision not in types:
-            message = f"This CSR was {_DONE[decision]} by orchestr8 certificate."
+            message = f"This CSR was {_DONE[decision]} by `orchestr8 certificate`."
             new_condition = {"type": decision, "status": "True", "reason": f"Orchestr8{decision}", "message": message}
             body = {**request, "status": {**(request.get("status") or {}), "conditions": [*conditions, new_condition]}}
             request = sender.send(cluster, "PUT", cluster.path(item, "approval"), body)
@@ -286,7 +286,7 @@ def _print_affected(report: Report) -> None:
         "These users need a new kubeconfig (run `orchestr8 kubeconfig` on a master)": people,
         "These pods use the API and may have cached the old CA; restart them": rotation.get("pods"),
         "These Secrets have a new token; update any copies": rotation.get("tokenSecrets"),
-        "These hosts are shut out and must rejoin with `orchestr8 join --force`": rotation.get("shutOut"),
+        "These hosts are shut out and must run `orchestr8 join ADDRESS TOKEN --force`": rotation.get("shutOut"),
     }
     for title, names in lists.items():
         if names:

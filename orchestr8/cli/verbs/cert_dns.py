@@ -23,7 +23,7 @@ _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
 _SECRETS = "/api/v1/namespaces/kube-system/secrets"
 _CREATED_FOR = "orchestr8.io/dns01-domain"  # marks the Secrets that these commands may delete
 _PROVIDER_FIELDS = ("secretName", "nameserver", "tsigKeyName", "tsigAlgorithm")
-_NONE_CONFIGURED = "No DNS provider is configured. Add one with `orchestr8 certificate dns set`."
+_NONE_CONFIGURED = "No DNS provider is configured. To add one, see `orchestr8 certificate dns set --help`."
 
 Document = dict[str, Any]
 

@@ -183,7 +183,7 @@ def _finish_creation(hosts: Hosts, state: ClusterState, kubeconfig: str | None) 
     from orchestr8.pki.kubeconfig_file import find_in_file, merge_into_file
 
     if others := plan.unlisted(hosts.all, state):
-        echo(f"not listed, and left unchanged: {', '.join(others)}; to remove one: orchestr8 node remove")
+        echo(f"not listed, and left unchanged: {', '.join(others)}; to remove one: orchestr8 node remove NODE")
     path = kubeconfig_path(kubeconfig)
     is_on_master = any(ssh.is_this_host(host.wanted.login) for host in plan.masters_among(hosts.all))
     is_written = is_on_master and path.exists() and path == default_kubeconfig()

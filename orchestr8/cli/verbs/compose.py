@@ -45,7 +45,7 @@ _REPLACEMENTS = {
     "run": "orchestr8 run -n PROJECT -it --rm NAME --image IMAGE",
     "scale": "orchestr8 scale -n PROJECT deploy/SERVICE --replicas N",
     "start": "orchestr8 compose up",
-    "stop": "orchestr8 compose down, which keeps the volumes",
+    "stop": "orchestr8 compose down  # keeps the volumes",
 }
 
 

@@ -21,7 +21,7 @@ from orchestr8.cli.options import parse_pairs
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
 
-_DOTENV_ADVICE = "To read the file as Compose does, use `orchestr8 deploy --env-file` or `set secret --env-file`"
+_DOTENV_ADVICE = "To read the file as Compose does, use the --env-file option of `deploy` or `set secret`"
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
 
 

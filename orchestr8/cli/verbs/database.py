@@ -105,7 +105,9 @@ def list_(cluster: Cluster, all_namespaces: bool) -> None:
         if (found := Database.of(each))
     ]
     if not rows:
-        echo("No databases found. To create one: orchestr8 database create postgres db", err=True)
+        echo(
+            f"No databases found. To create one: orchestr8 database create postgres db -n {cluster.namespace}", err=True
+        )
         return
     first = 0 if all_namespaces else 1
     columns = ("namespace", "name", "engine", "status", "claim", "image")

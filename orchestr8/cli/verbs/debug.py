@@ -130,7 +130,8 @@ def debug(
         if terminated is not None:
             raise BadRequest(
                 f"container {container['name']} has already exited ({terminated.get('reason')}, exit code "
-                f"{terminated.get('exitCode')}): see orchestr8 logs {name} -c {container['name']}"
+                f"{terminated.get('exitCode')}): see "
+                f"orchestr8 logs {name} -c {container['name']} -n {cluster.namespace}"
             )
         raise SystemExit(attach_to(cluster, pod, container["name"], with_stdin=True, tty=tty))
 

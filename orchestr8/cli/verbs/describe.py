@@ -128,7 +128,7 @@ def _pod_summary(document: Object) -> str:
     where = (
         f"on {spec['nodeName']}"
         if spec.get("nodeName")
-        else "not scheduled yet: orchestr8 why " + document["metadata"]["name"]
+        else "not scheduled yet: orchestr8 why {name} -n {namespace}".format_map(document["metadata"])
     )
     parts = [str(status.get("phase") or "Pending"), where]
     for container in status.get("containerStatuses") or ():

@@ -95,7 +95,7 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
         output.print_warnings([f"the export contains {count} in plain text: protect it, or use --no-secrets"])
     if claims:
         count = output.format_count(claims, "claim")
-        output.print_warnings([f"the export contains {count} but no volume data: use `orchestr8 volume backup`"])
+        output.print_warnings([f"the export contains {count} but no volume data: see `orchestr8 volume backup --help`"])
 
 
 def _documents(cluster: Cluster, namespace: str | None, no_secrets: bool) -> Iterator[Document]:

@@ -108,7 +108,8 @@ def _application_target(cluster: Cluster, app: LiveApplication, *, has_hosts: bo
     if found := read_objects(cluster, {"Service": ingress_name(app.given_name)}):
         return found["Service"]
     raise BadRequest(
-        f"app/{app.name} has no host name yet: give a Compose project its first with `orchestr8 deploy --host`"
+        f"app/{app.name} has no host name yet: give a Compose project its first with "
+        f"`orchestr8 deploy --host HOSTNAME --name {app.given_name} -n {cluster.namespace}`"
     )
 
 

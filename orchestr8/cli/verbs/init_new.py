@@ -109,7 +109,7 @@ def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, 
         if earlier.uses_default_paths and units.is_systemd_running():
             hint = f"to adopt this cluster of `orchestr8 up`: {command} master init --worker"
     elif "master" in units.active_roles():
-        hint = "it is running: orchestr8 status; to add hosts: orchestr8 token create"
+        hint = "it is running (orchestr8 status); to add hosts: orchestr8 token create"
     raise Failure(f"this master is already set up: {directory}/pki contains a CA", hint, 4)
 
 
@@ -166,7 +166,8 @@ def _start(
     click.echo(f"  {join} {for_masters.text()} {as_master}{start}")
     echo(f"On each worker (up to {_FIRST_WORKERS}, within an hour):")
     click.echo(f"  {join} {for_workers.text()}{start}")
-    echo("Later:  orchestr8 token create [--role master]\nTo revoke a token:  orchestr8 token delete TOKEN")
+    echo("Later:  orchestr8 token create  # for a master, add --role master")
+    echo("To revoke a token:  orchestr8 token delete TOKEN")
 
 
 def _parse_members(pairs: tuple[str, ...]) -> dict[str, str]:

@@ -268,7 +268,10 @@ def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
 def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
     workload = cluster.get(item)
     if workload["spec"].get("paused"):
-        raise BadRequest(f"{item.text} is paused; resume it first: orchestr8 rollout resume {item.text}")
+        raise BadRequest(
+            f"{item.text} is paused; resume it first: "
+            f"orchestr8 rollout resume {item.text} -n {item.namespace or cluster.namespace}"
+        )
     revision = rollback_target(cluster, item, workload, number)
     warn_of_overwritten_files(cluster, workload, revision.number)
     patch_type, patch = rollback_patch(workload, revision)

@@ -98,14 +98,14 @@ def wait(
                             sender.show(item, document or {}, "condition met")
                         break
                     if cluster.clock.monotonic_seconds() >= deadline:
-                        overdue.append(item.text)
+                        overdue.append(item)
                         break
                     progress.update(f"waiting for {text} of {item.text}")
                     cluster.clock.sleep(_POLL_SECONDS)
     if overdue:
         raise Failure(
-            f"timed out waiting for {' and '.join(conditions)} of {', '.join(overdue)}",
-            f"for details: orchestr8 describe {overdue[0]}",
+            f"timed out waiting for {' and '.join(conditions)} of {', '.join(each.text for each in overdue)}",
+            f"for details: orchestr8 describe {overdue[0].text} -n {overdue[0].namespace or cluster.namespace}",
             TIMED_OUT,
         )
 

@@ -55,7 +55,9 @@ def why(cluster: Cluster, what: str, output_format: str | None) -> None:
         raise BadRequest("specify an object, such as deploy/NAME or pod/NAME")
     if kind and kind not in _WITHOUT_DISCOVERY and (resource := cluster.find(kind)).plural == "applications":
         if not resource.is_application:
-            raise BadRequest(f"`why` does not explain {resource.full_name}: use `orchestr8 describe`")
+            raise BadRequest(
+                f"`why` does not explain {resource.full_name}: use `orchestr8 describe {what} -n {cluster.namespace}`"
+            )
         SelectionOptions().objects(cluster, [what])  # if it is missing, this names the namespace that has it
     if kind:
         response = _fetch(cluster, _WITHOUT_DISCOVERY.get(kind) or cluster.find(kind).plural, name)

@@ -34,7 +34,7 @@ _OUTCOME_UNKNOWN = 8
 def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
     kind, _, name = claim.rpartition("/")
     if kind not in ("", "pvc", "persistentvolumeclaim", "persistentvolumeclaims"):
-        raise Failure(f"{kind} is not a PersistentVolumeClaim", "list the claims with `orchestr8 get pvc`", 4)
+        raise Failure(f"{kind} is not a PersistentVolumeClaim", f"orchestr8 get pvc -n {cluster.namespace}", 4)
     return f"{route}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
 
 
@@ -123,7 +123,10 @@ class _Follower:
                     echo(f"note: following operation {message['operation']}, which is already running", err=True)
                 self.name, self._namespace, self._failures = message["operation"], message["namespace"], 0
             self._show(progress, message)
-        raise Unavailable(f"{api.server} closed the connection before it finished: see `orchestr8 get operations`")
+        raise Unavailable(
+            f"{api.server} closed the connection before it finished: see "
+            f"`orchestr8 get operations -n {self._cluster.namespace}`"
+        )
 
     def _show(self, progress: output.ProgressLine, message: dict[str, Any]) -> None:
         """Outside a terminal, each update is a line of its own, so it must say something and be in its place."""

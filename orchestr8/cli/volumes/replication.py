@@ -116,7 +116,8 @@ def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: boo
     """
     plan = _request(cluster, claim, "recover", {"node": node})
     loss, others = describe_loss(plan), " and ".join(plan["otherNodes"])
-    failed, target = plan.get("failedNode"), f"{claim} -n {cluster.namespace}"
+    failed = plan.get("failedNode")
+    target = f"{claim} -n {cluster.namespace}"
     if failed and failed != plan["node"]:
         loss += f" The disk of {failed} had an error, but may still have these writes."
     if not accept_loss:

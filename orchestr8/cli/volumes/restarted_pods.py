@@ -52,8 +52,9 @@ def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Fail
                 finder.check(waiting[0], force=timed_out)
             if timed_out or finder.is_persistent:
                 message = f"the data of {claim} is in place, but its pods are not ready"
-                hint = f"orchestr8 why {waiting[0]['metadata']['name'] if waiting else f'pvc/{claim}'}"
-                failure = Failure(message, f"{hint} -n {cluster.namespace}", TIMED_OUT if timed_out else FAILED)
+                subject = waiting[0]["metadata"]["name"] if waiting else f"pvc/{claim}"
+                hint = f"orchestr8 why {subject} -n {cluster.namespace}"
+                failure = Failure(message, hint, TIMED_OUT if timed_out else FAILED)
                 return with_problem(failure, finder.problem)
             progress.update(f"waiting for the pods of {claim}")
             cluster.clock.sleep(_POLL_SECONDS)

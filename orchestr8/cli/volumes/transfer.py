@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import shlex
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -67,7 +68,10 @@ def restore(
             _restore_file(cluster, claim, file, node, yes)
         return
     if source and "." in source and Path(source).is_file():
-        raise click.UsageError(f"to restore a file, omit --from: orchestr8 volume restore {claim} {source}")
+        raise click.UsageError(
+            "to restore a file, omit --from: "
+            f"orchestr8 volume restore {claim} {shlex.quote(source)} -n {cluster.namespace}"
+        )
     path = claim_path(cluster, claim, "restore")
     origin = {}  # a released master rejects the field
     if source and "/" in source:

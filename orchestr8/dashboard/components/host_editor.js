@@ -31,7 +31,7 @@ async function editHost(workload) {
     (spec.ports ?? []).filter(({ protocol }) => protocol === "TCP").map(({ port }) => `${metadata.name}:${port}`),
   );
   if (!hosts.length && !ports.length)
-    throw new Error(`${name} has no Service with a TCP port. Deploy it with a port, or run orchestr8 expose.`);
+    throw new Error(`${name} has no Service with a TCP port. Deploy it with a port, or create a Service.`);
 
   // The choice is the host name to replace, or else the port to publish.
   const choice = select((hosts.length ? hosts : ports).map((each) => [each, each]));

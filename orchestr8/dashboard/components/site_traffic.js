@@ -47,7 +47,7 @@ export function workloadTraffic({ namespace, workload, signal }) {
         add(name);
       }
     }
-    const more = items.length > SITES_MAX && `The command orchestr8 top sites shows all ${items.length} sites. `;
+    const more = items.length > SITES_MAX && `The command line shows all ${items.length} sites (orchestr8 top sites). `;
     fill(remark, more, missing.length > 0 && `The figures are incomplete: ${missing.join("; ")}.`);
     element.hidden = !drawn.size;
   };

@@ -65,7 +65,7 @@ export async function backupSections(page, onVolumes) {
     onVolumes(volumes);
     if (error) return fill(box, notice("warn", `The backups cannot be listed: ${error.message}`));
     if (volumes.length && !volumes.some((each) => each.backup))
-      return fill(box, notice("warn", "The leader is too old to back up volumes: run orchestr8 upgrade."));
+      return fill(box, notice("warn", "The leader is too old to back up volumes: run orchestr8 upgrade"));
     const rows = volumes.filter((each) => isManaged(each) && inScope(each));
     backups.show(rows);
     fill(advice, rows.some((each) => each.backup.state === "NoTarget") && noTarget());

@@ -51,8 +51,8 @@ export default async function (page) {
     list,
     section(
       "Add an image without a registry",
-      h("p", "Build and deploy the current directory, or copy an archive from podman save to every node:"),
-      command("orchestr8 deploy ."),
+      h("p", "Build and deploy a directory, or copy an archive from podman save to every node:"),
+      command("orchestr8 deploy DIR"),
       command("orchestr8 image load image.tar"),
     ),
   ];

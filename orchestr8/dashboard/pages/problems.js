@@ -27,7 +27,7 @@ export default async function (page) {
       own.length > 0 && !found.length && "Nothing matches the filter.",
       more > 0 && `${more} more: filter to see them.`,
       problems.length > own.length && `${problems.length - own.length} more in other namespaces.`,
-      total > problems.length && `${total - problems.length} more are listed by orchestr8 doctor --json.`,
+      total > problems.length && `${total - problems.length} more are listed by orchestr8 doctor --json`,
     ].filter(Boolean);
     tiles.hidden = !summary;
     search.hidden = !own.length;

@@ -76,7 +76,7 @@ def requested_by(view: View, operation: Operation, identity: Identity) -> Operat
     if len(unfinished_requests(view, operation.namespace)) >= UNFINISHED_MAX:
         raise TooManyRequests(
             f"namespace {operation.namespace} already has {UNFINISHED_MAX} unfinished operations: wait for one, or "
-            "cancel it with `orchestr8 rollout cancel`",
+            f"cancel it with `orchestr8 rollout cancel NAME -n {operation.namespace}`",
             retry_after_seconds=None,
         )
     annotations = {**operation.obj.metadata.annotations, REQUESTED_BY: identity.user}

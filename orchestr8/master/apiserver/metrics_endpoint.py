@@ -112,7 +112,7 @@ def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:
             dict(zip(("reason", "severity", "hurts", "namespace"), values, strict=True)), orchestr8_problem=count
         )
     series.describe(
-        orchestr8_problems="Number of problems that orchestr8 status lists.",
+        orchestr8_problems="Number of problems that `orchestr8 status` lists.",
         orchestr8_problem="Problems by reason and affected object.",
     )
 

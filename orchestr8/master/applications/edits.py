@@ -88,7 +88,7 @@ class _ApplicationWrite:
     async def _start(self, seen: ObservedApplication, writer: Identity) -> list[TransactionStep]:
         """Follow the branch, or return the steps that start the release. The first one creates its operation."""
         deps, view, spec = self._deps, seen.view, self._app.spec
-        for each in edit_problems(self._name, spec, seen.spec if seen.workloads else None):
+        for each in edit_problems(self._namespace, self._name, spec, seen.spec if seen.workloads else None):
             raise BadRequest(f"{each.field}: {each.message}")  # the objects have changed since the admission
         request = edit_request(self._namespace, self._name, spec, seen.spec, seen.image)
         if spec.source.git:

@@ -132,7 +132,10 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
     if not (is_written or state.stops_pods):
         if live is None or live.get("status", {}).get("availableReplicas"):
             return _STILL_RUNNING
-        return f"The previous version is unchanged, but has no ready pod: see `orchestr8 why deploy/{state.main}`"
+        return (
+            "The previous version is unchanged, but has no ready pod: see "
+            f"`orchestr8 why deploy/{state.main} -n {session.namespace}`"
+        )
     return await _wait_for_previous(session, state, is_written=is_written)
 
 

@@ -49,7 +49,7 @@ def check_untrusted_build(view: View, namespace: str, node_name: str) -> None:
     if len(images) >= limits.BUILT_IMAGES or size_bytes >= limits.BUILT_IMAGE_BYTES:
         raise Forbidden(
             f"namespace {namespace} has reached its limit of {limits.BUILT_IMAGES} built images or "
-            f"{limits.BUILT_IMAGE_BYTES >> 30} GiB: remove some with `orchestr8 image remove`"
+            f"{limits.BUILT_IMAGE_BYTES >> 30} GiB: remove some with `orchestr8 image remove NAME`"
         )
 
 

@@ -90,4 +90,7 @@ def _find_secret(view: View, params: TargetParams) -> Secret | None:
     name = params.secret or "backup-keys"
     source = "--from-file={}=FILE" if scheme == "sftp" else "--from-literal={}=VALUE"
     options = "".join(f" {source.format(key)}" for key in REQUIRED_KEYS[scheme])
-    raise BadRequest(f"{problem}: run `orchestr8 create secret generic {name}{options}` and pass --secret {name}")
+    raise BadRequest(
+        f"{problem}: run "
+        f"`orchestr8 create secret generic {name}{options} -n {params.namespace}` and pass --secret {name}"
+    )

@@ -6,7 +6,7 @@ import datetime as dt
 
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.replication import read_replication
-from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
+from orchestr8.api.storage.volume import PersistentVolume, claim_arguments, is_locally_provisioned, node_of
 from orchestr8.store.view import View
 
 
@@ -29,12 +29,13 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
                 lines.append(
                     f"{subject} is replicated on {' and '.join(record.nodes)}, but the backup has it unreplicated on "
                     f"{node_of(then[name])}, which has no copy: no pod will use its current data, so back it up first "
-                    "with `orchestr8 volume backup`, and restore it afterwards"
+                    f"with `orchestr8 volume backup {claim_arguments(volume)}`, and restore it afterwards"
                 )
         elif node_of(then[name]) != node_of(volume):
             lines.append(
                 f"{subject} is on {node_of(volume)}, but the backup places it on {node_of(then[name])}: its current "
-                f"data stays on {node_of(volume)}; to keep using it, first move it back with `orchestr8 volume move`"
+                f"data stays on {node_of(volume)}; to keep using it, first move it back with "
+                f"`orchestr8 volume move {claim_arguments(volume)} --to {node_of(then[name])}`"
             )
     return lines + [
         f"{_claim(volume)} was deleted after the backup: its data is not part of the backup; look for it with "
@@ -52,7 +53,7 @@ def _describe_replicated(volume: PersistentVolume, recorded_nodes: tuple[str, ..
     return (
         f"is on {node_of(volume)}, but the backup has its copies on {' and '.join(recorded_nodes) or 'no node'}: the "
         "masters will ask those nodes for the newest state; if the volume then stays Waiting, run "
-        f"`orchestr8 volume recover --accept-loss --from {node_of(volume)}`"
+        f"`orchestr8 volume recover {claim_arguments(volume)} --accept-loss --from {node_of(volume)}`"
     )
 
 

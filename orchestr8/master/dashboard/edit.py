@@ -100,7 +100,7 @@ async def _parse_single_object(text: str) -> manifest_text.Manifest:
         raise BadRequest(error.message.replace("line:", "line ", 1).removeprefix("line  ")) from error
     if len(manifests) != 1:
         raise BadRequest(
-            f"the text has {len(manifests)} objects: enter exactly one, or apply a file with `orchestr8 apply`"
+            f"the text has {len(manifests)} objects: enter exactly one, or apply a file with `orchestr8 apply -f FILE`"
         )
     if not isinstance(manifests[0].document["metadata"].get("annotations") or {}, dict):
         raise BadRequest("metadata.annotations: must be a map of strings")

@@ -121,7 +121,10 @@ class _Upgrade:
         pod, old = session.server_on(state.old.claim), f"PostgreSQL {state.facts.version}"
         if pod is not None and pod.is_ready:
             return f"{old} is serving, with all of its data"
-        return f"The data of {old} is unchanged, but it is not ready: see `orchestr8 why deploy/{session.name}`"
+        return (
+            f"The data of {old} is unchanged, but it is not ready: see "
+            f"`orchestr8 why deploy/{session.name} -n {session.namespace}`"
+        )
 
     async def _plan(self) -> bool:
         """Check the database and the permissions, and commit. Return False if there is nothing to upgrade."""

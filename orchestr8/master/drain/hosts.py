@@ -140,7 +140,7 @@ def outage_warnings(view: View, node: Node, masters: Sequence[Master]) -> Iterat
         more = f" and {len(labels) - _NAMES_MAX} more" if labels[_NAMES_MAX:] else ""
         yield (
             f"these pods have a volume on {name} only, so they are down while it reboots: "
-            f"{', '.join(labels[:_NAMES_MAX])}{more}. To avoid that: orchestr8 volume protect CLAIM"
+            f"{', '.join(labels[:_NAMES_MAX])}{more}. To avoid that: orchestr8 volume protect CLAIM -n NAMESPACE"
         )
     if len(voters) <= 2 and master_on(node, masters) in voters:
         yield f"the API is unavailable while {name} reboots, because the cluster has fewer than three masters"

@@ -157,7 +157,8 @@ async def _why_object(deps: FeatureDeps, call: Call) -> Response:
     namespace, plural, name = call.rest
     if (kind := _APPLICATION_KINDS.get(plural)) is None:
         raise BadRequest(
-            f"`why` takes a pod, workload, Service, Ingress, claim or namespace; for {plural}, use `orchestr8 describe`"
+            f"`why` takes a pod, workload, Service, Ingress, claim or namespace; for {plural}, use "
+            f"`orchestr8 describe {plural}/{name} -n {namespace}`"
         )
     is_namespace = kind.name == "Namespace"
     if is_namespace and name != namespace:  # permissions apply to the namespace in the path

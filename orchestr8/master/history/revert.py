@@ -235,7 +235,7 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
     if stored is not None and stored.obj.metadata.deletion_timestamp is not None:
         raise Conflict(f"{label} is still being deleted: revert it when it is gone")
     if stored is None and key.kind == "Node":
-        raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join` there")
+        raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join ADDRESS TOKEN` there")
     if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _existing_owners(earlier, view)):
         raise Conflict(f"{label} belongs to a workload, which replaces its pods automatically")
 
@@ -376,7 +376,7 @@ def _rebind_volume(
             "bring that back."
             if note
             else "its volume was not retained and is not in any node's trash. "
-            f"Run `orchestr8 volume restore {key.name} --from latest`, or with a FILE, to restore a backup."
+            f"Restore a backup or a file, as in `orchestr8 volume restore {key.name} --from latest -n {key.namespace}`."
         )
         plan.notes.append(f"The claim {key.name} will be restored EMPTY: {why}")
         return False

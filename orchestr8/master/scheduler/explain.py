@@ -28,7 +28,7 @@ from orchestr8.master.scheduler.scores import DYNAMIC_SCORES, MAX_RATING, STATIC
 from orchestr8.store.view import View
 
 _HINTS = 5
-_NO_NODES = "no nodes available to schedule pods: no worker has joined yet (orchestr8 join)"
+_NO_NODES = "no nodes available to schedule pods: no worker has joined yet (orchestr8 token create)"
 
 
 class FitFailure(msgspec.Struct, frozen=True):

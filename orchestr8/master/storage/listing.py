@@ -195,6 +195,6 @@ def find(view: View, namespace: str, name: str) -> BoundClaim:
     if node is None:
         raise BadRequest(
             f'node {storage.node_of(volume)}, which held the data of "{name}", is no longer in the cluster: '
-            "restore the data with `orchestr8 volume restore`"
+            f"restore the data with `orchestr8 volume restore {name} -n {namespace} --from latest --to NODE`"
         )
     return BoundClaim(claim, volume, node)

@@ -59,7 +59,7 @@ _ATTEMPTS = 5
 _LONGEST_OVERLAP_SECONDS = 60 * 86_400  # masters renew their certificates after this long
 _IRREVOCABLE_PREFIXES = {
     "system:master:": (
-        "a master has the CA's key: run `orchestr8 master remove`, then `orchestr8 certificate rotate-ca`"
+        "a master has the CA's key: run `orchestr8 master remove NAME`, then `orchestr8 certificate rotate-ca`"
     ),
     "system:serviceaccount:": "a ServiceAccount uses tokens, which become invalid when it is deleted",
 }

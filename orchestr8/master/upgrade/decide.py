@@ -124,7 +124,7 @@ def level_obstacle(upgrade: Upgrade, level: int) -> str:
     return (
         f"the cluster's state now allows kinds of object that {older} does not support, so masters of that version "
         f"would be rejected; to go back, create a new cluster of that version from the backup {upgrade.backup}: "
-        "orchestr8 master init --restore"
+        "orchestr8 master init --restore FILE"
     )
 
 

@@ -41,7 +41,7 @@ def target_repository(view: View, path: str) -> Repository:
     """Return a repository in the target, with its credentials. Raises BadRequest or Unavailable."""
     target = read_target(view)
     if target is None:
-        raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
+        raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set URL`")
     key = shared_key(view)
     if key is None:
         raise Unavailable("there is no recovery key yet: it is created as soon as a leader is elected")

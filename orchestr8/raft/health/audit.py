@@ -34,7 +34,8 @@ from orchestr8.rpc.methods import Empty, RpcCall
 from orchestr8.rpc.service import MASTERS, RpcPeer
 
 REMEDY = (
-    "its data is moved aside and it fetches a fresh copy; if that fails, run orchestr8 master remove and add it again"
+    "its data is moved aside and it fetches a fresh copy; if that fails, run "
+    "`orchestr8 master remove NAME` and add it again"
 )
 _RESPONSE_TIMEOUT_SECONDS = 10.0
 
@@ -121,7 +122,7 @@ class StateAuditor:
             return ""
         return (
             f"the states of {', '.join(result.undecided)} differ at index {result.index} and no majority agrees; what"
-            " to do: bring the missing masters back, or restore a backup: orchestr8 backup restore"
+            " to do: bring the missing masters back, or restore a backup: orchestr8 backup restore BACKUP"
         )
 
     # -- on the leader -----------------------------------------------------------------------------------------

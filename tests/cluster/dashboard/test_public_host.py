@@ -69,7 +69,8 @@ def test_dashboard_and_webhook_are_served_with_a_public_certificate(cluster, bro
         added = cluster.cli("source", "add", repository.url, "--every=1h", "-n", here.name)
         (webhook,) = re.findall(r"https://admin\.lab(/\S+)", added)
         repository.commit({"menu.yaml": config_map("menu", soup="pea")})
-        assert status_of(webhook, "-d", "{}") == "202"
+        client.run(["truncate", "-s", "25MB", body := str(tmp_path / "body")])
+        assert status_of(webhook, "--data-binary", f"@{body}", "-H", "Authorization: Basic eDp5") == "202"
         until("the push is applied", lambda: here.get("ConfigMap", "menu")["data"], holds={"soup": "pea"}.__eq__)
 
         cluster.cli("dashboard", "--host=admin.lab", timeout_seconds=320)

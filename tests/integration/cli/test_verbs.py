@@ -618,7 +618,7 @@ def test_apply_waits_for_a_job_to_finish(cli, api):
     manifest = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"}, "spec": {}}
     for kind, code, expected in (
         ("Complete", 0, "job sum is complete"),
-        ("Failed", 1, "for details: orchestr8 logs job/sum"),
+        ("Failed", 1, "for details: orchestr8 logs job/sum -n default"),
     ):
         status = {"conditions": [{"type": kind, "status": "True"}]}
         api.put(f"{JOBS}/sum", {**manifest, "metadata": {"name": "sum", "namespace": "default"}, "status": status})

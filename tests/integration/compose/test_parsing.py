@@ -84,7 +84,7 @@ def test_commands_are_split_as_by_docker(directory) -> None:
     [
         (one_service("enviroment: {}"), "services.web.enviroment: unknown Compose key: did you mean environment"),
         ("web: {image: a}", "web: .* belongs under `services:`"),
-        ("apiVersion: v1\nkind: Pod", "`orchestr8 apply -f`"),
+        ("apiVersion: v1\nkind: Pod", "`orchestr8 apply -f FILE`"),
         ("- a", "not a Compose file"),
         ("services:\n  web:\n    image: a\n    image: b", "compose.yaml:4: duplicate key 'image'"),
         ("services:\n\tweb: {}", "compose.yaml:2: a tab"),

@@ -44,15 +44,15 @@ def test_the_definition_is_valid():
     ],
 )
 def test_an_error_names_its_field(fields, path):
-    assert [each.field for each in edit_problems("shop", spec(**fields), None)] == [f"spec.{path}"]
+    assert [each.field for each in edit_problems("default", "shop", spec(**fields), None)] == [f"spec.{path}"]
 
 
 def test_an_upload_keeps_its_image_and_an_uploaded_project_accepts_no_edit():
     old, new = spec(source=UPLOAD, env={"A": "1"}), spec(source=UPLOAD, env={"A": "1", "B": "2"})
     app = edit_request("default", "shop", new, old, "localhost/built:1").application
-    assert (edit_problems("shop", new, old), app.image, app.env) == ([], "localhost/built:1", {"B": "2"})
+    assert (edit_problems("default", "shop", new, old), app.image, app.env) == ([], "localhost/built:1", {"B": "2"})
     project = UPLOAD | {"compose": {}}
-    (problem,) = edit_problems("shop", spec(source=project, replicas=2), spec(source=project))
+    (problem,) = edit_problems("default", "shop", spec(source=project, replicas=2), spec(source=project))
     assert problem.field == "spec.replicas" and "orchestr8 deploy" in problem.message
 
 

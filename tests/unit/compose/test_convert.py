@@ -88,7 +88,7 @@ def test_loopback_port_is_not_published(directory) -> None:
     conversion = of("ports: ['127.0.0.1:5432:5432']")
     assert [each["kind"] for each in conversion.objects] == ["Service", "Service", "NetworkPolicy", "Deployment"]
     assert [list(rule) for rule in find(conversion, "NetworkPolicy", "web")["spec"]["ingress"]] == [["from"]]
-    assert "`orchestr8 port-forward deploy/web 5432:5432`" in conversion.warnings[0]
+    assert "`orchestr8 port-forward deploy/web 5432:5432 -n NAMESPACE`" in conversion.warnings[0]
 
 
 def test_networks_allow_their_members_and_internal_ones_block_egress(everything) -> None:

@@ -221,7 +221,7 @@ async def test_only_a_token_for_its_name_joins_as_a_node_that_was_restored(clust
         ({"secret": "x" * 26}, Unauthenticated, "unknown or used"),
         ({"role": "master", "name": "m2"}, Unauthenticated, "not for a master"),
         ({"role": "admin"}, BadRequest, "invalid role 'admin'"),
-        ({"role": "master", "name": "m9"}, BadRequest, "orchestr8 master add m9 ADDRESS first"),
+        ({"role": "master", "name": "m9"}, BadRequest, "orchestr8 master add m9 ADDRESS` first"),
         ({"name": "../w1"}, BadRequest, "as in a host name"),
         ({"csr_pem": b"junk"}, BadRequest, "not a certificate request"),
     ],

@@ -135,7 +135,7 @@ async function storageClassInput({ signal }) {
 /** @param {Page} page */
 export function composeForm(page) {
   const { name, namespace, port, host, namespaces, read } = commonInputs(page);
-  const hint = "For builds, bind mounts and other files, use the Git tab or orchestr8 deploy.";
+  const hint = "For builds, bind mounts and other files, use the Git tab or the command line (orchestr8 deploy DIR).";
   const editor = yamlField("Compose file", { rows: 12, required: true, placeholder: COMPOSE_EXAMPLE }, hint);
   const variables = textArea({ rows: 2, placeholder: "NAME=value" });
   const service = textInput({ placeholder: "automatic" });

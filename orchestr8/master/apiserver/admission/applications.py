@@ -54,7 +54,7 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     old = None
     if ApplicationMembers(view, namespace, name).workloads:  # an import may arrive before the adoption
         old = Application.of(request.old).spec if request.old is not None else spec if spec.source.upload else None
-    raise_invalid(request.target, name, tuple(edit_problems(name, spec, old)))
+    raise_invalid(request.target, name, tuple(edit_problems(request.target.namespace, name, spec, old)))
     before, after = ({*map(normalize_host, (*each.hosts, *each.redirects))} for each in (old or spec, spec))
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
     return with_writer(view, Application.of(obj), new_owner(context.identity, view, context.now)).obj

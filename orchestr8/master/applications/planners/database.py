@@ -65,7 +65,7 @@ async def warn_about_database(session: ReleaseSession, name: str, state: Release
     if read_target(session.view) is None:
         session.warn(
             "the database is NOT backed up, because the cluster has no backup target. Its hourly backups "
-            "start once you set one with `orchestr8 backup target set`"
+            "start once you set one with `orchestr8 backup target set URL`"
         )
     claim = await session.find(CLAIM, database.claim)
     if claim is not None and claim["spec"].get("storageClassName") == LOCAL_CLASS:

@@ -106,7 +106,7 @@ async def _check_external(api: RequesterApi, external: ExternalObject) -> None:
     hint = f"orchestr8 create {verb} {external.name} -n {api.namespace} --from-file={external.item}=FILE"
     hint = hint if verb else f"create that claim in namespace {api.namespace}, or remove `external`"
     if not api.has_namespace:
-        hint = f"orchestr8 create namespace {api.namespace}; {hint}"
+        hint = f"orchestr8 create namespace {api.namespace} && {hint}"
     reason = f"has no key {external.item}" if found else "does not exist"
     raise OperationFailed(
         f"{external.key} is external, but the {external.kind} {external.name} {reason}", hint, NotFound.code

@@ -23,7 +23,7 @@ from orchestr8.master.applications.inspection import (
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 
-_PULL_HINT = "check the image's name and the pull secrets, or load it with `orchestr8 image load`"
+_PULL_HINT = "check the image's name and the pull secrets, or load it with `orchestr8 image load FILE`"
 
 
 @dataclass(slots=True)

@@ -26,7 +26,7 @@ def masters_backend(view: View) -> RuleBackend:
     """Return the API's Service. Editors of its namespace can change it, so the proxy verifies whom it reaches."""
     published, token = view.get(ConfigMap, PUBLIC_NAMESPACE, ROOT_CA), proxy_token(view)
     if not token:
-        return RuleBackend(problem=f"secret {PUBLIC_NAME} has no token: run `orchestr8 dashboard --host` again")
+        return RuleBackend(problem=f"secret {PUBLIC_NAME} has no token: run `orchestr8 dashboard --host HOSTNAME`")
     if published is None or not (authorities := published.data.get("ca.crt")):
         return RuleBackend(problem=f"configmap {ROOT_CA} does not have the cluster's CA yet")
     return replace(

@@ -52,7 +52,7 @@ from orchestr8.store.view import View
 from orchestr8.util.addresses import parse_address
 
 PROXIES = pods.ProxySet(name="gateway", host_network=False, ready_port=9_999)
-NO_PROXY = Fault("NoResources", "no proxy is ready: run orchestr8 status to see why")
+NO_PROXY = Fault("NoResources", "no proxy is ready: run `orchestr8 status` to see why")
 GATEWAY_NAME = f"{GROUP}/gateway-name"
 _MANAGER = "gateway.orchestr8.io"
 # Service annotation: the Gateway generation that its labels and annotations were copied from

@@ -141,7 +141,7 @@ def state_differs(audit: AuditStatus) -> Problem:
         return _cluster_problem(STATE_DIFFERS, cause, REMEDY, FAILURE)
     names = ", ".join(audit.undecided)
     cause = f"the states of {names} differ at index {audit.index} and no majority agrees; writes are rejected"
-    remedy = "bring the missing masters back, or restore a backup (orchestr8 backup restore)"
+    remedy = "bring the missing masters back, or restore a backup (orchestr8 backup restore BACKUP)"
     return _cluster_problem(STATE_DIFFERS, cause, remedy, FAILURE)
 
 

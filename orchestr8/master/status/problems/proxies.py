@@ -58,7 +58,8 @@ def last_verdict(log: bytes) -> Verdict | None:
 def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None:
     if verdict is None or not verdict.refusal:
         return None
-    node, pod = proxy.spec.node_name or "", f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
+    node = proxy.spec.node_name or ""
+    pod = f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
     is_taken = "address already in use" in verdict.refusal.lower()
     remedy = f"orchestr8 logs {pod}  # fix or remove the route named in the log"
     if is_taken:

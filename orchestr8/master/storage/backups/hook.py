@@ -74,7 +74,7 @@ async def run_command(
     if code != 0:
         raise BadRequest(
             f"{subject} exited with code {code}: to see its output, run the command from the claim's annotation "
-            f"{COMMAND} with `orchestr8 exec`"
+            f"{COMMAND} with `orchestr8 exec {pod.metadata.name} -n {pod.metadata.namespace} -c {container} -- ...`"
         )
 
 

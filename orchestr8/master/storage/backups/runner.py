@@ -28,7 +28,7 @@ from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import data_uids
-from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.api.storage.volume import PersistentVolume, claim_arguments, is_locally_provisioned
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.error_boundary import raising
@@ -68,7 +68,7 @@ class BackupRunner:
     def __init__(self, deps: FeatureDeps, bound: BoundClaim) -> None:
         target = read_target(deps.store.view())
         if target is None:
-            raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
+            raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set URL`")
         self._deps = deps
         self._bound = bound
         self._node = bound.node.metadata.name
@@ -146,7 +146,10 @@ class BackupRunner:
             repository = self._repository()
             backups = await self._own_backups(repository)
             if not backups or plan.is_gone(last, backups):
-                raise NotFound("the target no longer has this volume's last backup: run `orchestr8 volume backup`")
+                raise NotFound(
+                    "the target no longer has this volume's last backup: run "
+                    f"`orchestr8 volume backup {claim_arguments(self._bound.volume)}`"
+                )
             has_command = last is not None and last.had_command
             request = restic_rpc.VerifyRequest(
                 repository=repository, backup=backups[-1], has_backup_command=has_command

@@ -165,7 +165,7 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
     expected = len(healths) - counts[states.OPTED_OUT]
     if counts[states.NO_TARGET]:
         noun = "volume is" if expected == 1 else "volumes are"
-        line = f"{expected} {noun} NOT backed up: set a target with `orchestr8 backup target set`"
+        line = f"{expected} {noun} NOT backed up: set a target with `orchestr8 backup target set URL`"
     else:
         current = [each.last for each in healths if each.state == states.OK and each.last is not None]
         parts = [f"{counts[states.OK]} of {expected} up to date"] if expected else []

@@ -56,7 +56,7 @@ _MISFITS = (
     (
         "volume node affinity",
         "has no current copy of another volume of the pod",
-        "protect all of the pod's claims with copies on the same two nodes; orchestr8 volume list shows the copies",
+        "protect all of the pod's claims with copies on the same two nodes; `orchestr8 volume list` shows the copies",
     ),
     ("Insufficient cpu", "lacks the CPU that the pod requests", _MAKE_ROOM),
     ("Insufficient memory", "lacks the memory that the pod requests", _MAKE_ROOM),

@@ -66,7 +66,7 @@ def replication_warning(view: View, claimed: ClaimedVolume, now: dt.datetime) ->
     since = status.unprotected_since or _down_since(view, record.primary) or _down_since(view, record.secondary)
     if status.state == "Rebuilding":
         fault += f" ({status.percent}%)"
-        remedy = f"wait, and keep node {volume.record.primary} running; orchestr8 volume list shows the progress"
+        remedy = f"wait, and keep node {volume.record.primary} running; `orchestr8 volume list` shows the progress"
     elif status.state == "Degraded" and (unusable := _while_unusable(view, claimed, volume, now)) is not None:
         fault, remedy = unusable
     else:
@@ -85,7 +85,7 @@ def _while_unusable(
     if node is not None and node.is_ready:
         if report is None or report.is_mounted:
             return None
-        remedy = f"wait a few seconds; if that does not help, run orchestr8 doctor --all and check node {primary}"
+        remedy = f"wait a few seconds; if that does not help, run `orchestr8 doctor --all` and check node {primary}"
         return f"its volume is unusable until node {primary} has mounted it", remedy
     down_seconds = (now - (_down_since(view, primary) or now)).total_seconds()
     seconds = seconds_until_failover(view, node, pods_of(view, claimed.volume), down_seconds, now) if node else 0.0

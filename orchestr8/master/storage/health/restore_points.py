@@ -31,6 +31,6 @@ def restore_point_warning(view: View, claimed: ClaimedVolume, now: dt.datetime) 
         f"change. {messages}. The claim has {backup}",
         hurts=claimed.subject,
         remedy=f"orchestr8 edit pvc {claimed.arguments}  # raise its storage request before the next migration; to "
-        "undo this one, use `orchestr8 volume restore`",
+        f"undo this one, use `orchestr8 volume restore {claimed.arguments} --from BACKUP`",
         since=min((each.first_timestamp for each in events if each.first_timestamp), default=None),
     )

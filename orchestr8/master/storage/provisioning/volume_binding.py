@@ -205,7 +205,7 @@ class _Binder:
     def _provision_nfs(
         self, claim: PersistentVolumeClaim, storage_class: StorageClass, export: NfsExport
     ) -> PersistentVolumeClaim:
-        no_copies = "an NFS class cannot copy a dataSource: use `orchestr8 volume backup -o` and `volume restore`"
+        no_copies = "an NFS class cannot copy a dataSource: restore a file instead (orchestr8 volume backup --help)"
         if problem := no_copies if rules.has_data_source(claim) else find_provisioning_problem(claim):
             self._record_event(claim, "Warning", "ProvisioningFailed", problem)
         else:

@@ -25,7 +25,7 @@ from orchestr8.api.storage.replication import (
     with_replication_ending,
     with_status,
 )
-from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.api.storage.volume import PersistentVolume, StorageClass, claim_arguments
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
@@ -118,7 +118,8 @@ def _conversion(view: View, bound: BoundClaim) -> Destination:
     if not is_replicated_class(view.get(StorageClass, "", REPLICATED_CLASS)):
         raise BadRequest(
             f'"{bound.claim.metadata.name}" must first be converted, but storageclass "{REPLICATED_CLASS}" is missing '
-            f"or keeps only one copy: run `orchestr8 volume move --class {storage.DISK_CLASS}`, then try again"
+            "or keeps only one copy: run "
+            f"`orchestr8 volume move {claim_arguments(bound.volume)} --class {storage.DISK_CLASS}`, then try again"
         )
     return placement.move_destination(view, bound, bound.node.metadata.name, REPLICATED_CLASS)
 

@@ -18,7 +18,7 @@ from orchestr8.api.storage.replication import (
     read_status,
     with_new_replication,
 )
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.volume import PersistentVolume, claim_arguments
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
@@ -27,7 +27,7 @@ from orchestr8.master.storage.replication.protection import restarted_pods
 from orchestr8.master.storage.transfer import placement
 from orchestr8.store.view import View
 
-_ALTERNATIVES = "wait for the other copy, or restore a backup with `orchestr8 volume restore`"
+_ALTERNATIVES = "wait for the other copy, or restore a backup (orchestr8 volume restore --help)"
 
 
 class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -57,7 +57,10 @@ def plan_recovery(view: View, volume: PersistentVolume, node_name: str, found_on
     """
     record, status = read_replication(volume), read_status(volume)
     if record is None or status is None:
-        raise BadRequest("the volume is not replicated, so it has no other copy: use `orchestr8 volume restore`")
+        raise BadRequest(
+            "the volume is not replicated, so it has no other copy: use "
+            f"`orchestr8 volume restore {claim_arguments(volume)} --from latest`"
+        )
     if status.state != "Waiting" and not record.verification:
         raise Conflict(f"the volume is {status.state}, and only a volume in the state Waiting needs to be recovered")
     if not record.verification and _has_working_primary(view, volume, record):

@@ -152,7 +152,9 @@ def _check_workload(view: View, workload: Workload) -> None:
     """Raise an error if pods with the current images could outlive the rollback."""
     name = notes.name_of(workload)
     if isinstance(workload, Deployment) and workload.spec.paused:
-        raise BadRequest(f"{name} is paused; resume it first: orchestr8 rollout resume {name}")
+        raise BadRequest(
+            f"{name} is paused; resume it first: orchestr8 rollout resume {name} -n {workload.metadata.namespace}"
+        )
     if isinstance(workload, StatefulSet):
         rolling = workload.spec.update_strategy.rolling_update if workload.spec.update_strategy else None
         if rolling is not None and rolling.partition:

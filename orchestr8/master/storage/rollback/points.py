@@ -18,7 +18,7 @@ from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.clock import to_seconds
 
 _RELEASE_DURATION_MAX = dt.timedelta(hours=1)  # a release command may run between a snapshot and its revision
-_OTHER_CHOICES = "omit --with-data, or restore a backup with `orchestr8 volume restore`"
+_OTHER_CHOICES = "omit --with-data, or restore a backup (orchestr8 volume restore --help)"
 
 
 @dataclass(frozen=True)

@@ -127,7 +127,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         raise NotFound(
             "the target has no backup of this volume, so only its node has the data. To start empty, delete the claim "
             f"and create it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of an "
-            "earlier volume, you can restore that with `orchestr8 volume restore --from`"
+            f"earlier volume, you can restore that with `orchestr8 volume restore {name} -n {namespace} --from BACKUP`"
         )
     backup = backups[-1]
     to = sized_for_backup(deps.store.view(), volume, to, backup)

@@ -29,7 +29,13 @@ from orchestr8.api.storage.replication import (
     without_replication,
 )
 from orchestr8.api.storage.trash_entry import REPLACED, SUPERSEDED
-from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, StorageClass
+from orchestr8.api.storage.volume import (
+    LocalVolumeSource,
+    PersistentVolume,
+    PersistentVolumeSpec,
+    StorageClass,
+    claim_arguments,
+)
 from orchestr8.distributions.table import distribution_named
 from orchestr8.doctor.drbd import describe_drbd_setup
 from orchestr8.errors import BadRequest, Conflict, NotFound
@@ -106,7 +112,8 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     claim, source = bound.claim.metadata, bound.node.metadata.name
     if volume_export(bound.volume) is not None:
         raise BadRequest(
-            f'"{claim.name}" is on an NFS export: copy it with `orchestr8 volume backup -o` and `volume restore`'
+            f'"{claim.name}" is on an NFS export: copy it with '
+            f"`orchestr8 volume backup {claim_arguments(bound.volume)} -o FILE` and `volume restore`"
         )
     if not bound.node.is_ready:
         raise BadRequest(
@@ -124,7 +131,8 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
         if not node_name and not class_name:
             raise BadRequest(f'"{claim.name}" needs no conversion: no node has reported an outdated layout')
         in_class = f" in class {class_name}" if class_name else ""
-        hint = ": to remove its second copy, use `orchestr8 volume unprotect`" if record and class_name else ""
+        unprotect = f"orchestr8 volume unprotect {claim_arguments(bound.volume)}"
+        hint = f": to remove its second copy, use `{unprotect}`" if record and class_name else ""
         raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}{hint}')
     if record is not None and to.node.metadata.name in record.current and to.storage_class is None:
         raise BadRequest(

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import data_uids
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.volume import PersistentVolume, claim_arguments
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import BadRequest, Conflict, NotFound
@@ -58,7 +58,8 @@ def choose_backup(
         matches = [each for each in backups if each.id == source]
     if not matches:
         what = "no backups" if source == LATEST else f'no backup "{source}"'
-        raise NotFound(f"{subject} has {what} in the target: see `orchestr8 volume list-backups`")
+        arguments = claim_arguments(volume) if volume else "CLAIM -n NAMESPACE"
+        raise NotFound(f"{subject} has {what} in the target: see `orchestr8 volume list-backups {arguments}`")
     if source == LATEST and matches[-1].corrupt and not has_command:
         raise BadRequest(_describe_corrupt_latest(matches))
     return matches[-1]

@@ -56,7 +56,7 @@ _COMPONENT = "volume-trash"
 _NOT_APPROVED = (
     "the deleted data is not known to belong to this namespace, and no `orchestr8 revert` has approved the claim: "
     "create the claim again without spec.volumeName, and ask an administrator to fill it with `orchestr8 volume "
-    "restore --from`"
+    "restore CLAIM -n NAMESPACE --from ENTRY`"
 )
 
 

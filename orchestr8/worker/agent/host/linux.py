@@ -102,7 +102,7 @@ class LinuxHost:
         except OSError as error:
             raise VolumeFailed(f"cannot build {reference} from this node's files: {error}") from error
         if archive is None:
-            raise VolumeFailed("the ingress proxy needs the package haproxy: run orchestr8 install on this node")
+            raise VolumeFailed("the ingress proxy needs the package haproxy: run `orchestr8 install` on this node")
         return archive
 
     async def load(self, name: str) -> bytes | None:

@@ -149,7 +149,7 @@ class ImageManager:
         if reference.exact in foreign.names or (image is not None and foreign.hides(image, reference)):
             raise ImagePullFailed(
                 f"image {reference.exact} is private to another namespace: build it in this one, or ask an "
-                "administrator to run `orchestr8 image share`"
+                f"administrator to run `orchestr8 image share {reference.exact}`"
             )
         if image is None or not foreign.layers or self._is_loaded(reference):
             return

@@ -277,7 +277,7 @@ def _unavailable_condition(report: OverlayReport, failed: str) -> ConditionRow:
     if report.refused:
         remedy = (
             "install what is missing on this node, or disable encryption for the whole cluster: orchestr8 edit "
-            "clustersettings cluster, spec.network.encrypt: none"
+            "clustersettings cluster  # set spec.network.encrypt: none"
         )
         return (
             UNAVAILABLE,

@@ -41,7 +41,7 @@ def test_a_replicated_volume_is_described_only_if_the_masters_may_not_find_its_c
         *(provisioned(name, "w1") for name in ("protected", "unknown")),
     )
     rebuilt, unknown = describe_volume_changes(current.view(), restored.view())
-    assert rebuilt.startswith("volume rebuilt") and rebuilt.endswith("recover --accept-loss --from w3`")
+    assert rebuilt.startswith("volume rebuilt") and rebuilt.endswith("recover CLAIM --accept-loss --from w3`")
     assert unknown.startswith("volume unknown") and "unreplicated on w1, which has no copy" in unknown
 
 

@@ -86,7 +86,9 @@ def test_gates_are_named() -> None:
 
 def test_cluster_without_nodes_suggests_joining_one() -> None:
     text = format_table(explain(stored(pod("web")).view(), "default", "web", NOON), NOON)
-    assert text == ("Pending 0 s: no nodes available to schedule pods: no worker has joined yet (orchestr8 join).")
+    assert text == (
+        "Pending 0 s: no nodes available to schedule pods: no worker has joined yet (orchestr8 token create)."
+    )
 
 
 def test_missing_pod_raises_not_found() -> None:

@@ -77,7 +77,7 @@ class VolumeDirectories:
                 if not make:
                     raise VolumeFailed(
                         f"the directory {self._directory(name)} of persistentvolume {name!r} is missing from this "
-                        "node's disk; restore the data with `orchestr8 volume restore`"
+                        "node's disk; restore the data with `orchestr8 volume restore CLAIM -n NAMESPACE --from latest`"
                     )
                 self.publish_new(name, self.new_files(name, layout))
             return self.files(name)
