@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
@@ -65,3 +67,18 @@ def test_logs_and_usage_outlive_their_pod_and_their_worker(cluster: Cluster) -> 
 
     with space(cluster.api, "talk"):
         assert cli(f"logs {one} --deleted") == []
+
+
+@pytest.mark.slow
+def test_a_failed_init_container_is_shown_after_its_job_is_gone(cluster: Cluster) -> None:
+    init = container("echo cannot reach the database; exit 1") | {"name": "wait"}
+    template = {"spec": pod("a", container("true"), initContainers=[init], restartPolicy="Never")["spec"]}
+    spec = {"backoffLimit": 0, "ttlSecondsAfterFinished": 0, "template": template}
+    with space(cluster.api, "init") as here:
+        here.create({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "migrate"}, "spec": spec})
+        until("it is gone", lambda: here.objects("Job") + here.objects("Pod"), holds=[].__eq__, seconds=90)
+        until(
+            "the log is shown",
+            lambda: cluster.cli("logs", "job/migrate", "--deleted", "-n", here.name, check=False),
+            holds=lambda text: "/wait] cannot reach the database" in text,
+        )

@@ -150,6 +150,6 @@ def _directory_of(objects: ProjectObjects, name: str) -> Path:
     if object_key(volume)[1] != f"pvc-{claim['metadata']['uid']}" or "local" not in volume["spec"]:
         raise Failure(
             f"the claim {name} was bound to the volume {object_key(volume)[1]}, which is not a new volume on this node",
-            "reserve that volume for another claim, then run `orchestr8 compose down -v` and try again",
+            f"reserve it for another claim, run `orchestr8 compose down -v -n {objects.cluster.namespace}` and retry",
         )
     return Path(volume["spec"]["local"]["path"])

@@ -232,7 +232,8 @@ class MoveCommand:
                 NOT_FOUND,
             )
         if problems:
-            raise Failure(problems[0], "run `orchestr8 compose down`, then `docker compose up -d`", NOT_FOUND)
+            hint = f"run `orchestr8 compose down -p {self._name} -n {journal.namespace}`, then `docker compose up -d`"
+            raise Failure(problems[0], hint, NOT_FOUND)
         needs_ports = any(each.is_proxy and each.was_running for each in journal.containers)
         if needs_ports and (others := entrances.other_ingresses(self._cluster, journal)):
             message = f"Traefik needs the ports of Ingress, which also serves {', '.join(others)}"

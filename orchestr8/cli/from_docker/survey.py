@@ -50,7 +50,7 @@ class TakeoverSurvey:
             raise Failure(
                 f"{project.name} already has services in namespace {cluster.namespace}: "
                 f"{', '.join(sorted(map(service_of, found)))}",
-                "remove them with `orchestr8 compose down`, or choose another namespace with -n",
+                f"run `orchestr8 compose down -p {project.name} -n {cluster.namespace}`, or choose another namespace",
                 _CONFLICT,
             )
         ingress = entrances.ingress_settings(cluster)

@@ -241,7 +241,7 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
     containers = service_containers(_project_objects(cluster), services)
     if not containers:
         raise NotFound(
-            f"the project has no pods in namespace {cluster.namespace}: start it with `orchestr8 compose up`"
+            f"the project has no pods in {cluster.namespace}: run `orchestr8 compose up -n {cluster.namespace}`"
         )
     if options["follow"] and len(containers) > MAX_LOG_STREAMS:
         raise BadRequest(

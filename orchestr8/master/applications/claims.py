@@ -113,7 +113,7 @@ async def _search(
 def _check_copied(namespace: str, states: dict[str, str]) -> None:
     """Refuse partial or outdated copies of Docker volumes."""
     if names := [name for name, state in states.items() if state]:
-        hint = "run `orchestr8 compose up --from-docker` again, or discard the copy: "
+        hint = f"run `orchestr8 compose up --from-docker -n {namespace}` again, or discard the copy: "
         hint += f"orchestr8 delete pvc {' '.join(names)} -n {namespace}"
         if used := [name for name in names if states[name] == USED]:
             save = f"orchestr8 volume backup {used[0]} -n {namespace} -o {used[0]}.tar"
@@ -212,7 +212,7 @@ async def _revert(session: ReleaseSession, name: str, volume: str) -> bool:
     if f"volumeName: {volume}\n" not in reverted or any(step["problem"] for step in plan["steps"]):
         return False
     if f"{COPY_STATE}:" in reverted:
-        hint = f"run `orchestr8 compose up --from-docker` again, or add {_START_EMPTY}"
+        hint = f"run `orchestr8 compose up --from-docker -n {session.namespace}` again, or add {_START_EMPTY}"
         raise OperationFailed(f"the deleted claim {name} is an unfinished copy of a Docker volume", hint, Conflict.code)
     for step in (await request("POST", plan=plan["plan"]))["steps"]:
         if step["problem"]:

@@ -208,7 +208,8 @@ class _Release:
                 return f"{name} has no replicas. To start it: {start}"
             may_finish = RESTART_POLICY in workload.spec.template.metadata.annotations
             if may_finish and planned.key not in self._state.restarted and not pods_of(session.view, workload):
-                return f"{name} has finished; to run it again: orchestr8 compose up --force-recreate {name}"
+                up = f"orchestr8 compose up --force-recreate {name} -n {session.namespace}"
+                return f"{name} has finished; to run it again: {up}"
         return describe_rollout(workload)
 
     async def _check_site(self, probe: Probe | None) -> None:

@@ -599,7 +599,8 @@ JOBS = "/apis/batch/v1/namespaces/default/jobs"
 )
 def test_describe_shows_job_progress(cli, api, conditions, words):
     status = {"succeeded": 2, "active": 1, "conditions": conditions}
-    api.put(f"{JOBS}/sum", {"kind": "Job", "metadata": {"name": "sum"}, "spec": {"completions": 5}, "status": status})
+    metadata = {"name": "sum", "namespace": "default"}
+    api.put(f"{JOBS}/sum", {"kind": "Job", "metadata": metadata, "spec": {"completions": 5}, "status": status})
     assert f"State:      {words}\n" in cli.ok("describe job sum")
 
 

@@ -152,5 +152,8 @@ def _check_known_values(line: str, prose: str, command: click.Command, values: d
     has_scope = "namespace" in values or re.search(r" -A\b", line) or _WITH_SCOPE.search(line)
     has_scope = has_scope or any("all namespaces." in each.help for each in command.params if each.name == "namespace")
     is_template = placeholders and literal == line and "CLAIM" not in line  # about no particular object
-    if _NAMESPACED.match(line) and not (has_scope or is_template or _CLUSTER_SCOPED.search(literal)):
+    is_about_project = line.startswith("compose ") and "«" in line + prose and "--undo" not in line
+    if (_NAMESPACED.match(line) or is_about_project) and not (
+        has_scope or is_template or _CLUSTER_SCOPED.search(literal)
+    ):
         raise click.UsageError("-n is missing")

@@ -17,6 +17,9 @@ EXCEPTIONS = {
     ("worker/agent/host/volumes/drbd/handler.py", "worker"): "a comment in a script",
     ("dashboard/components/problem_list.js", "logs"): "a prefix to compare with",
     ("master/status/problems/failed_writes.py", "describe"): "objects without a namespace",
+    ("compose/container.py", "compose"): "the conversion does not know the namespace",
+    ("compose/from_docker/plan.py", "compose"): "the conversion does not know the namespace",
+    ("manifests/manifest_text.py", "compose"): "a new project gets its own namespace",
 }
 
 

@@ -199,7 +199,7 @@ class ProjectPlanner(Planner):
 async def _check_docker_is_stopped(api: RequesterApi, project: str) -> None:
     """The request of a killed command may arrive after the project has gone back to Docker."""
     if DOCKER_STOPPED not in annotations_of(await api.find("ConfigMap", imports_name(project)) or {}):
-        raise Conflict(f"Docker may still run {project}: move it with `orchestr8 compose up --from-docker`")
+        raise Conflict(f"Docker may still run {project}: use `orchestr8 compose up --from-docker -n {api.namespace}`")
 
 
 async def _read_bundle(api: RequesterApi, session: ReleaseSession | None, source: ProjectRequest) -> bytes:

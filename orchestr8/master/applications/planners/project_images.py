@@ -178,9 +178,10 @@ def describe_unsaved_data(service: str, container: LiveContainer, paths: Sequenc
     """Return the problem and its remedy."""
     pod, data = container.pod["metadata"], f"keeps {', '.join(paths)}" if paths else "may keep data"
     save = f"orchestr8 cp -n {pod['namespace']} {pod['name']}:{paths[0] if paths else 'PATH'} ./saved"
+    up = f"orchestr8 compose up --allow-data-loss {service} -n {pod['namespace']}"
     return (
         f"{service} {data} in a VOLUME of its image, which has no claim and is deleted with the pod",
-        f"save the data (`{save}`), run `orchestr8 compose up --allow-data-loss {service}`, and restore it",
+        f"save the data (`{save}`), run `{up}`, and restore it",
     )
 
 

@@ -91,6 +91,6 @@ def _replacement(name: str) -> str:
     if built := _BUILT_NAME.fullmatch(name):
         return (
             f"orchestr8 deploy DIRECTORY --name {built['name']} -n {built['namespace']}  # builds it again; for a "
-            "Compose project: orchestr8 compose up --build"
+            f"Compose project: orchestr8 compose up --build -n {built['namespace']}"
         )
     return f"orchestr8 image load FILE --name {name}"
