@@ -211,8 +211,7 @@ class HttpConnection:
             with suppress(KeysPending):
                 drops_body = self._server.check_before_body(request)
                 self._mark_authenticated(request)
-        max_bytes = limits.GIT_WEBHOOK_BODY_BYTES if drops_body and is_git_webhook(request) else None
-        body = await self._read_body(head, None if drops_body else reserve, max_bytes)
+        body = await self._read_body(head, None if drops_body else reserve, is_git_webhook(request))
         return msgspec.structs.replace(request, body=body)
 
     def _mark_authenticated(self, request: Request) -> None:
@@ -221,10 +220,10 @@ class HttpConnection:
             self._on_authenticated()
             self._on_authenticated = None
 
-    async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None, max_bytes: int | None) -> bytes:
+    async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None, is_webhook: bool) -> bytes:
         """Read the body. If ``reserve`` is None, discard it."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
-        check_body_size(int(length), max_bytes)
+        check_body_size(int(length), is_webhook)
         if self._http.they_are_waiting_for_100_continue:
             interim = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
             await self._client.send(self._http.send(interim))
@@ -235,7 +234,7 @@ class HttpConnection:
             if reserve is not None:
                 reserve(len(event.data))
                 body += event.data
-            check_body_size(size_bytes, max_bytes)
+            check_body_size(size_bytes, is_webhook)
             if event.chunk_start:
                 chunks += 1
                 if chunks > MAX_CHUNKS:
@@ -324,8 +323,8 @@ class HttpConnection:
                 pass
 
 
-def check_body_size(size_bytes: int, max_bytes: int | None = None) -> None:
-    if size_bytes > (limit := max_bytes or limits.HTTP_BODY_BYTES):
+def check_body_size(size_bytes: int, is_webhook: bool) -> None:
+    if size_bytes > (limit := limits.GIT_WEBHOOK_BODY_BYTES if is_webhook else limits.HTTP_BODY_BYTES):
         raise too_large(f"the body is longer than {limit} bytes")
 
 

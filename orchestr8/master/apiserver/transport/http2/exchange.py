@@ -18,6 +18,7 @@ from h2.utilities import HeaderValidationFlags, validate_headers
 from orchestr8 import limits
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.access.oidc.provider import KeysPending
+from orchestr8.master.apiserver.authentication import is_git_webhook
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientCertificate,
@@ -70,6 +71,7 @@ class Http2Exchange:
         self._on_authenticated = on_authenticated
         self._request: Request | Orchestr8Error
         self._body, self._reserved_bytes = bytearray(), 0
+        self._is_webhook, self._size_bytes = False, 0
         self._received: trio.Event | None = None  # None while no body is expected
         self._client_scope = trio.CancelScope()  # covers the response, and is cancelled when the client is gone
         self._head: tuple[int, Headers] | None = None
@@ -79,8 +81,10 @@ class Http2Exchange:
     def begin(self, parse: Callable[[], Request], *, has_body: bool) -> None:
         try:
             self._request = request = parse()
-            if has_body and self._accepts_body(request):
-                check_body_size(int(request.headers.get("content-length", "0").partition(",")[0]))
+            # A webhook's body is read and discarded, because the proxy loses a response that interrupts an upload.
+            self._is_webhook = is_git_webhook(request)
+            if has_body and (self._is_webhook or self._accepts_body(request)):
+                check_body_size(int(request.headers.get("content-length", "0").partition(",")[0]), self._is_webhook)
                 self._received = trio.Event()
                 if request.headers.get("expect", "").lower() == "100-continue":
                     self._writer.queue_head(self._id, 100, ())
@@ -99,7 +103,10 @@ class Http2Exchange:
         if self._received is None:
             return
         try:
-            check_body_size(len(self._body) + len(data))
+            self._size_bytes += len(data)
+            check_body_size(self._size_bytes, self._is_webhook)
+            if self._is_webhook:
+                return
             self._server.reserve(len(data))
         except Orchestr8Error as error:
             self.end_body(error)

@@ -264,3 +264,14 @@ async def test_small_watch_events_stop_at_the_flow_control_window():
             await client.until(lambda count=count: len(client.responses[watch].body) > 1_000 * count)
         assert routes.senders[0].offer(b"x" * 1_000) == b""  # the default window is 65,535 bytes
         await client.until(lambda: len(client.responses[watch].body) == 65_535)
+
+
+@pytest.mark.parametrize(("limit", "status"), [(16, 200), (15, 413)])
+async def test_git_webhook_body_is_read_to_its_own_limit_and_not_buffered(monkeypatch, limit, status):
+    for name, value in {"HTTP_BODY_BYTES": 1, "HTTP_BODIES_BYTES": 1, "GIT_WEBHOOK_BODY_BYTES": limit}.items():
+        monkeypatch.setattr(limits, name, value)
+    async with connected() as (_, client):
+        upload = client.start("/orchestr8/v1/wake/a/b", method="POST", end=False)
+        for is_last in (False, True):
+            client.state.send_data(upload, b"12345678", end_stream=is_last)
+        assert (await client.finish(upload)).status == status
