@@ -426,3 +426,21 @@ async def test_a_revoked_node_does_not_renew_and_may_join_again(cluster):
         await join.renew_expired([cluster.address], before)
     after = (await join.join_as_worker([cluster.address], cluster.token(), "w1")).identity
     assert not cluster.trust.is_revoked(certificates.as_peer(after.certificate_pem))
+
+
+async def test_renewal_is_retried_while_the_masters_certificate_is_not_valid_yet(nursery, monkeypatch):
+    monkeypatch.setattr(join, "_URGENT_RETRY_SECONDS", 0)
+    authority, ahead = ca.create(today()), today() + dt.timedelta(days=100)
+    master, node = (
+        identity(authority, each, ahead) for each in (certificates.master("m1", []), certificates.node("w1"))
+    )
+    network = TlsNetwork(client=tls_contexts.rpc_client(master.ca_pem), server=tls_contexts.rpc_server(master))
+    addresses = [await nursery.start(serve, network, "127.0.0.1:0", untyped_service({}))]
+
+    async def renew(old):
+        if not addresses:
+            raise Unauthenticated("this certificate was revoked")
+        return await join.renew_expired([addresses.pop()], old)
+
+    with trio.fail_after(60), pytest.raises(Unauthenticated, match="revoked"):
+        await renew_when_due(node, renew, Clock(), random.Random(3))
