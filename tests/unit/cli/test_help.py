@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterator
 
 import click
 import pytest
 from click.testing import CliRunner
 
 from orchestr8.cli.main import ALIASES, VERBS, main
+from tests.support.cli.command_tree import all_commands
 
 
 def help_sections() -> dict[str, list[str]]:
@@ -82,13 +82,6 @@ def test_rollout_undo_has_every_option_of_rollback():
     rollback = main.get_command(click.Context(main), "rollback")
     undo_options = {option for each in subcommands("rollout")["undo"].params for option in each.opts}
     assert {option for each in rollback.params for option in each.opts} <= undo_options
-
-
-def all_commands(context: click.Context) -> Iterator[click.Context]:
-    yield context
-    if isinstance(group := context.command, click.Group):
-        for name in group.list_commands(context):
-            yield from all_commands(click.Context(group.get_command(context, name), context, name))
 
 
 def test_every_parameter_of_a_command_function_is_declared():

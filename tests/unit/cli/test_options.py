@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from orchestr8.cli.main import main
 from orchestr8.cli.options import normalize_arguments, refuse_repeated_options
-from tests.unit.cli.test_help import all_commands
+from tests.support.cli.command_tree import all_commands
 
 FROM_KUBECTL = """
     annotate api-resources api-versions apply attach auth autoscale cert certificate cordon cp create debug delete
