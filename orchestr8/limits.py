@@ -201,7 +201,9 @@ SIBLING_PREVIEW_BUILDS_AT_ONCE = 2  # of those, for the previews of one namespac
 BUILDS_WAITING = 32  # of one namespace on a node; each holds a stream of the node's connection
 BUILD_PROCESSES = 2_048  # processes and threads
 BUILD_HEARTBEAT_SECONDS = 10  # lets the client tell a quiet build from a dead master
-BUILD_CACHE_BYTES = 10_240 * MIB  # across all namespaces on a node; checked every hour
+BUILD_CACHE_BYTES = 10_240 * MIB  # across all namespaces on a node; checked after builds and every hour
+BUILD_CACHE_PERCENT = 10  # of the disk, if that is less
+OLD_BUILDS_PERCENT = 5  # of the disk, for the blobs of built images without a revision; Podman's copies double that
 BUILD_CACHE_SECONDS = 14 * 86_400  # since the namespace's last build on the node
 BUILT_IMAGE_KEEP_SECONDS = 6 * 3_600  # before its workload exists, an image may wait for a project's other builds
 

@@ -39,6 +39,7 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 
 # Labels and annotations of other objects
 POD_TEMPLATE_HASH = "pod-template-hash"
+BUNDLE_PART = "orchestr8.io/bundle-part"  # the type of a Secret with a part of a Compose project's files
 DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 SPARE_DISK = "orchestr8.io/spare-disk"  # node annotation: the bytes that volumes may still take from its disk
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
@@ -94,6 +95,7 @@ DOCKER_CFG_SECRET = "kubernetes.io/dockercfg"
 DOCKER_CONFIG_JSON_SECRET = "kubernetes.io/dockerconfigjson"
 SERVICE_ACCOUNT_TOKEN_SECRET = "kubernetes.io/service-account-token"
 BOOTSTRAP_TOKEN_SECRET = "bootstrap.kubernetes.io/token"
+DISK_FILLING_CONDITION = "DiskFilling"  # on a node that cannot keep a margin above its eviction thresholds
 DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem
 # Annotations of a claim. With the first, a claim without a class gets a class with snapshots where possible.
 PREFER_SNAPSHOTS = "orchestr8.io/prefer-snapshots"

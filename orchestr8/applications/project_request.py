@@ -9,7 +9,6 @@ import msgspec
 from orchestr8.api.images.builds import BuildParams, ImageDetails
 from orchestr8.applications.databases.objects import DatabaseRequest
 
-BUNDLE_PART = "orchestr8.io/bundle-part"  # the type of a Secret
 BUNDLE_PARTS_MAX = 16
 
 

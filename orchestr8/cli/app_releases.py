@@ -13,9 +13,10 @@ import msgspec
 
 from orchestr8 import __version__
 from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
+from orchestr8.api.well_known import BUNDLE_PART
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ReleasePreview
-from orchestr8.applications.project_request import BUNDLE_PART, BUNDLE_PARTS_MAX
+from orchestr8.applications.project_request import BUNDLE_PARTS_MAX
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports

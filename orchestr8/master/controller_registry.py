@@ -246,6 +246,7 @@ def controllers(
         _controller("build-cleaner", built_images, "LoadedImage", "Namespace", "Pod"),
         _controller("variable-secret-cleaner", variable_secrets, "Secret"),
         _controller("follower-controller", followers, "CronJob", "Deployment"),
+        _controller("upload-cleaner", expiry.BundleParts, "Secret"),
         _controller("token-cleaner", expiry.JoinTokens, "Secret"),
         _controller("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
     )

@@ -23,6 +23,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "api.workloads.schedule",
         "master.controllers.workloads.job_status",
     ),
+    ("LoadedImage",): ("master.nodes.old_builds",),
     ("StatefulSet",): ("master.controllers.workloads.statefulset_pods",),
     ("HorizontalPodAutoscaler",): ("master.autoscaler.adapters", "master.autoscaler.decide"),
     ("ResourceQuota",): ("master.policy.namespace_limits.quota_usage",),

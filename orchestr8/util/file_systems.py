@@ -24,3 +24,9 @@ def file_system_type(path: Path) -> str:
         os.close(descriptor)
     lines = (line for line in Path("/proc/self/mountinfo").read_bytes().split(b"\n") if line.startswith(prefix))
     return os.fsdecode(next(lines, b"").partition(b" - ")[2].partition(b" ")[0])
+
+
+def fit_to_disk(max_bytes: int, percent: float, path: Path) -> int:
+    """Return a limit that is at most a percentage of the disk that holds, or will hold, the path. Raises OSError."""
+    disk = os.statvfs(next(each for each in (path, *path.parents) if each.exists()))
+    return min(max_bytes, int(disk.f_blocks * disk.f_frsize * percent / 100) or max_bytes)

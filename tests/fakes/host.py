@@ -83,6 +83,14 @@ class FakeHost:
             cpu_nanoseconds=int(trio.current_time() * 1e8),
         )
 
+    async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
+        await trio.lowlevel.checkpoint()
+        return "/", {}
+
+    async def remove_rotated_logs(self, directory: str) -> bool:
+        await trio.lowlevel.checkpoint()
+        return False
+
     async def pod_bytes(self, pod_uid: str) -> int:
         await trio.lowlevel.checkpoint()
         own = [files for (uid, _), files in self.files.items() if uid == pod_uid]

@@ -86,6 +86,7 @@ AREAS = {
     ),
     "images": Area(
         "api/images cli/builds cli/verbs/image.py master/builds worker/agent/images",
+        "cluster/test_small_disk.py "
         "integration/master/test_builds_route.py cluster/images cluster/test_deploy.py install/test_dockerfiles.py",
     ),
     "git sources": Area(

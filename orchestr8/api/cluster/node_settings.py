@@ -88,13 +88,15 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
         str | None, about("Size at which a container's log file is rotated. Defaults to 10Mi.")
     ] = None
     container_log_max_files: Annotated[
-        Int32 | None, about("Log files kept per container, including the current file. Defaults to 10.")
+        Int32 | None,
+        about("Log files kept per container, with the current one. Defaults to one per GiB of disk, from 2 to 10."),
     ] = None
     deleted_pod_log_retention: Annotated[
         str | None, about("How long a node keeps the logs of deleted pods. Defaults to 168h (seven days); 0s is off.")
     ] = None
     deleted_pod_log_budget: Annotated[
-        str | None, about("Disk space on each node for the compressed logs of deleted pods. Defaults to 1Gi.")
+        str | None,
+        about("Disk space on each node for the compressed logs of deleted pods. Defaults to 2%, at most 1Gi."),
     ] = None
     shutdown_grace_period: Annotated[
         str | None, about("Maximum time that a host shutdown waits for pods. Defaults to 30s; 0s does not wait.")

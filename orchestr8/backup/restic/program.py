@@ -21,11 +21,12 @@ from orchestr8.config import proxy_environment
 from orchestr8.distributions.host import install_command
 from orchestr8.release import tree
 from orchestr8.util.async_programs import run_program
+from orchestr8.util.file_systems import fit_to_disk
 from orchestr8.util.trees import list_tree, remove_tree, temporary_directory
 
 _VERSION_MIN = (0, 18)  # older versions report a file that is deleted during a backup as an error
 _VERSION_SECONDS = 30.0
-_CACHE_BYTES_MAX = 1 << 30
+_CACHE_BYTES_MAX, _CACHE_DISK_PERCENT = 1 << 30, 2
 _CORES_MAX = 4  # restic's buffers grow with the number of cores that it uses
 _HOW_TO_INSTALL = (
     "Use orchestr8's binary or .deb package, which includes restic, or install restic 0.18 or later from "
@@ -81,7 +82,7 @@ def trim_cache(work_directory: Path) -> None:
         caches = [each for each in (work_directory / "cache").iterdir() if each.is_dir()]
         for cache in sorted(caches, key=lambda each: each.stat().st_mtime, reverse=True):
             total_bytes += sum(each.stat().st_size for each in list_tree(cache))
-            if total_bytes > _CACHE_BYTES_MAX:
+            if total_bytes > fit_to_disk(_CACHE_BYTES_MAX, _CACHE_DISK_PERCENT, cache):
                 remove_tree(cache)
 
 

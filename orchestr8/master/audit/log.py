@@ -29,6 +29,7 @@ from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.raft.health.disk_reserve import reserve_bytes
 
 FILE_NAME = "audit.log"
+_FILES_PER_DISK = 500  # so the ten files take at most 2 % of a small disk
 _JOURNAL_NOTICE = b"<5>"  # journal priority "notice"
 _BATCH_SECONDS = 0.1  # pause between writes: a thread hop plus a file write costs as much as a request
 Write = Callable[[bytes], None]
@@ -116,7 +117,7 @@ class RotatingFile:
         if space.free < 2 * reserve_bytes(space.total):
             raise OSError("the disk is nearly full")
         file = self._directory / FILE_NAME
-        if file.exists() and file.stat().st_size + len(lines) > self._max_bytes:
+        if file.exists() and file.stat().st_size + len(lines) > min(self._max_bytes, space.total // _FILES_PER_DISK):
             for older, newer in pairwise(reversed(self._files)):
                 if newer.exists():
                     newer.replace(older)

@@ -12,14 +12,17 @@ import msgspec
 
 from orchestr8.api.images.loaded_image import LOADED, LoadedImage, LoadedImageStatus, LoadedOn
 from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.master.nodes.old_builds import choose_old_build
 from orchestr8.master.nodes.sessions import WorkerSessions, node_name
-from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.methods import ReplyStream
 from orchestr8.rpc.methods import nodes as node_rpc
 from orchestr8.rpc.methods.workers import IMAGE_BLOB_GET
 from orchestr8.rpc.service import RpcPeer, RpcService
+from orchestr8.store.command import Delete
 from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import Attempts
 
@@ -29,7 +32,10 @@ _ATTEMPTS = 20  # many nodes may report the image concurrently
 class LoadedImageService:
     """Handler of the nodes' image requests."""
 
-    def __init__(self, store: NodeStore, workers: WorkerSessions, names: NameGenerator, rng: random.Random) -> None:
+    def __init__(
+        self, store: NodeStore, workers: WorkerSessions, names: NameGenerator, rng: random.Random, clock: Clock
+    ) -> None:
+        self._clock = clock
         self._store = store
         self._workers = workers
         self._names = names
@@ -40,6 +46,7 @@ class LoadedImageService:
             node_rpc.IMAGE_FETCH.handled_by(self._fetch),
             node_rpc.IMAGE_LOADED.handled_by(self._loaded),
             node_rpc.IMAGE_CHECK.handled_by(self._check),
+            node_rpc.IMAGE_RECLAIM.handled_by(self._reclaim),
         )
 
     async def _fetch(self, peer: RpcPeer, request: node_rpc.FetchParams, stream: ReplyStream[bytes]) -> None:
@@ -83,6 +90,25 @@ class LoadedImageService:
         await self._store.read_barrier()  # a partitioned master must not cause images to be removed
         view = self._store.view()
         return node_rpc.DeletedImages([name for name in request.images if view.get(LoadedImage, "", name) is None])
+
+    async def _reclaim(self, peer: RpcPeer, request: node_rpc.ReclaimParams) -> node_rpc.ReclaimedImage:
+        node_name(peer)
+        attempts = Attempts(_ATTEMPTS)
+        while True:
+            with attempts:
+                return await self._delete_old_build(request)
+
+    async def _delete_old_build(self, request: node_rpc.ReclaimParams) -> node_rpc.ReclaimedImage:
+        await self._store.read_barrier()
+        if (chosen := choose_old_build(self._store.view(), request, self._clock.settled_now())) is None:
+            return node_rpc.ReclaimedImage()
+        image, revisions = chosen
+        deleted = [image, *(each.obj for each in revisions)]
+        read = (*deleted, *(each.owner for each in revisions))  # a rollback changes the owner first
+        step = TransactionStep(tuple(map(unchanged, read)), tuple(Delete(key_of(each)) for each in deleted))
+        await self._store.propose(transaction(self._names.uid(), [step]))
+        rollbacks = tuple((each.obj.metadata.namespace, each.describe()) for each in revisions)
+        return node_rpc.ReclaimedImage(image.metadata.name, rollbacks)
 
 
 def nodes_with_blob(view: View, digest: str) -> list[str]:

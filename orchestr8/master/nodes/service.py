@@ -112,7 +112,7 @@ class NodeService:
         )
         self.service.include(self.workers.service())
         self.service.include(self.rules.service)
-        self.service.include(LoadedImageService(store, self.workers, names, rng).service())
+        self.service.include(LoadedImageService(store, self.workers, names, rng, clock).service())
 
     def set_members(self, members: Mapping[str, str], voters: Iterable[str]) -> None:
         """Update the masters after a membership change. Workers receive the new list with their next heartbeat."""

@@ -27,7 +27,7 @@ RECORD_KEY = Key("ConfigMap", "kube-system", "orchestr8-image-backups")
 RECORD_FIELD = "images.json"
 KEEP_UNUSED = dt.timedelta(days=14)  # an older backup of the cluster state may still refer to the image
 _PRUNE_INTERVAL = dt.timedelta(days=1)
-_WORKLOADS = frozenset({"Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicationController", "Job", "CronJob"})
+WORKLOAD_KINDS = frozenset({"Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicationController", "Job", "CronJob"})
 _REVISIONS = frozenset({"ReplicaSet", "ControllerRevision"})
 _REFERENCE = re.compile(rb'"(?:image|reference)": ?"([^"\\]+)"')  # of a container or an image volume
 
@@ -84,25 +84,25 @@ def _decode_record(view: View) -> ImageBackupRecord:
 
 def is_current(view: View, image: LoadedImage) -> bool:
     """Return whether a pod or the current template of a workload uses the image."""
-    return _is_among(image, view.derived(_WORKLOADS, _workload_references))
+    return is_among(image, view.derived(WORKLOAD_KINDS, _workload_references))
 
 
 def is_used(view: View, image: LoadedImage) -> bool:
     """Return whether the image is current, or a rollback needs it."""
-    return is_current(view, image) or _is_among(image, view.derived(_REVISIONS, _revision_references))
+    return is_current(view, image) or is_among(image, view.derived(_REVISIONS, _revision_references))
 
 
 def is_named(image: LoadedImage, reference: str) -> bool:
     """Return whether a container's image refers to this image."""
-    return _is_among(image, _normalized([reference]))
+    return is_among(image, _normalized([reference]))
 
 
-def _is_among(image: LoadedImage, references: set[str]) -> bool:
+def is_among(image: LoadedImage, references: set[str]) -> bool:
     return not references.isdisjoint((*image.spec.normalized_names, image.manifest_digest))
 
 
 def _workload_references(view: View) -> set[str]:
-    return _references(view, _WORKLOADS)
+    return _references(view, WORKLOAD_KINDS)
 
 
 def _revision_references(view: View) -> set[str]:
@@ -110,8 +110,12 @@ def _revision_references(view: View) -> set[str]:
 
 
 def _references(view: View, kinds: Collection[str]) -> set[str]:
+    return find_references(each.json for kind in kinds for each in view.stored_list(kind))
+
+
+def find_references(encoded: Iterable[bytes]) -> set[str]:
     """Return full names and digests. Searching the encoded objects is faster than decoding them."""
-    texts = {text for kind in kinds for each in view.stored_list(kind) for text in _REFERENCE.findall(each.json)}
+    texts = {text for each in encoded for text in _REFERENCE.findall(each)}
     return _normalized(map(bytes.decode, texts))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from typing import Annotated, TypedDict
+from typing import Annotated, Literal, TypedDict
 
 import msgspec
 import trio
@@ -208,6 +208,22 @@ class DeletedImages(msgspec.Struct, frozen=True):
     gone: list[str]
 
 
+# The unused builds may exceed their budget, the disk is short of its margin, or it is below an eviction threshold.
+ReclaimUrgency = Literal["budget", "low", "pressure"]
+
+
+class ReclaimParams(msgspec.Struct, frozen=True, rename="camel"):
+    urgency: ReclaimUrgency
+    budget_bytes: int = 0
+
+
+class ReclaimedImage(msgspec.Struct, frozen=True):
+    """The deleted LoadedImage, if any, and the namespace and description of each rollback that needed it."""
+
+    image: str = ""
+    rollbacks: tuple[tuple[str, str], ...] = ()
+
+
 NODE_REGISTER = RpcCall[RegisterParams, NodeRegistration]("node.register", NODES)
 NODE_HEARTBEAT = RpcCall[HeartbeatParams, HeartbeatResult]("node.heartbeat", NODES)
 NODE_LEAVE = RpcCall[LeaveParams, Empty]("node.leave", NODES)
@@ -227,6 +243,7 @@ KUBELET_CERTIFICATE = RpcCall[KubeletCertificateParams, SignedCertificate]("kube
 KUBELET_AUTHORIZE = RpcCall[KubeletClient, Empty]("kubelet.authorize", NODES)
 IMAGE_FETCH = RpcStream[FetchParams, None, bytes]("image.fetch", NODES)
 IMAGE_LOADED = RpcCall[LoadedParams, Empty]("image.loaded", NODES)
+IMAGE_RECLAIM = RpcCall[ReclaimParams, ReclaimedImage]("image.reclaim", NODES)
 IMAGE_CHECK = RpcCall[CheckParams, DeletedImages]("image.check", NODES)
 
 

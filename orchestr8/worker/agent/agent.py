@@ -312,7 +312,7 @@ class _Agent:
         start("the logs of deleted pods", node.deleted_logs.run)
         if context.settings.kubelet_port:
             start("the kubelet API", node.kubelet_server.run, context.settings.kubelet_port)
-        start("log rotation", rotate_logs_periodically, runtime, context.assignments)
+        start("log rotation", rotate_logs_periodically, runtime, context.assignments, context.facts.storage_bytes)
         start("saving the assignments", core.store.save_changes)
         start("volume cleanup", node.volume_cleanup.run)
         start("volume growth", node.space.run)
@@ -325,6 +325,7 @@ class _Agent:
         start("runtime events", runtime_events.follow_events, runtime, tasks)
         on_stray = pods.handle_unknown_sandbox
         start("the container listing", runtime_events.list_periodically, runtime, context.clock, tasks, on_stray)
+        start("disk space", node.disk.run)
         start("loaded images", node.loaded_images.run)
         if node.builds is not None:
             start("build cache cleanup", node.builds.prune_periodically)

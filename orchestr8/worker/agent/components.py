@@ -26,6 +26,7 @@ from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.capacity import allocatable
+from orchestr8.worker.agent.node.disk_space import DiskReclaimer
 from orchestr8.worker.agent.node.host_checks import HostFitness
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
@@ -170,20 +171,38 @@ class NodeComponents:
         host, runtime, clock, assignments = context.host, context.runtime, context.clock, context.assignments
         images = ImageManager(runtime.images, assignments, clock, host.own_image)
         self.image_collector = ImageGarbageCollector(context, images)
-        self.loaded_images = LoadedImages(context, images, core.connection)
-        self.builds = BuildService(context, tools, images, core.tasks, self.loaded_images.keep) if tools else None
+        disk_due = Wakeup()
+        self.loaded_images = LoadedImages(context, images, core.connection, on_loaded=disk_due.set)
+        self.builds = (
+            BuildService(context, tools, images, core.tasks, self.loaded_images, self._make_room) if tools else None
+        )
         self.deleted_logs = DeletedLogs(
             host.deleted_logs,
             runtime,
             clock,
             lambda: assignments().settings().spec.nodes,
             lambda: DISK in self.eviction.conditions,
+            context.facts.storage_bytes,
         )
         self.trash = TrashKeeper(
             host.volumes, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
         )
         self.eviction: EvictionManager = EvictionManager(
-            context, core.allocatable, collect=self._free_disk, on_change=on_change, evict_trash=self.trash.evict_oldest
+            context,
+            core.allocatable,
+            collect=lambda short: self.disk.relieve_pressure(short),
+            on_change=self._on_pressure_change,
+            evict_trash=self.trash.evict_oldest,
+        )
+        self.disk: DiskReclaimer = DiskReclaimer(
+            context,
+            self.eviction,
+            self.builds,
+            self.image_collector,
+            self.loaded_images,
+            self.deleted_logs,
+            on_change,
+            disk_due,
         )
         self.newest_images = NewestImages(runtime.images, assignments, on_change=on_change)
         self.runtime_health = RuntimeHealth(runtime, clock, on_change=on_change)
@@ -196,6 +215,7 @@ class NodeComponents:
             pressures=lambda: self.eviction.conditions,
             network=networking.report,
             newest=self.newest_images.report,
+            disk_conditions=lambda: self.disk.conditions,
             woken=core.status_due,
         )
         self.credentials = PodCredentials(host, clock, core.connection)
@@ -239,6 +259,9 @@ class NodeComponents:
             await self.status.list_images()
         await self.status.refresh()
 
-    async def _free_disk(self, missing_bytes: int) -> int:
-        freed = await self.builds.free_disk() if self.builds else 0
-        return freed or await self.deleted_logs.free() or await self.image_collector.free(missing_bytes)
+    async def _make_room(self) -> None:
+        await self.disk.make_room()
+
+    def _on_pressure_change(self) -> None:
+        self.status.resend()
+        self.disk.woken.set()

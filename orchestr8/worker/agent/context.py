@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -28,6 +28,8 @@ class AgentContext:
     clock: Clock
     assignments: Callable[[], Assignments]
     timings: Timings
+    # Why recent pods were not admitted, by UID. A rejected build pod may be deleted before its build is requested.
+    rejected_pods: dict[str, str] = field(default_factory=dict)
 
 
 class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):

@@ -39,6 +39,7 @@ from orchestr8.worker.runtime.base import (
     RuntimeUnavailable,
 )
 
+_DISK_PERCENT = 2
 _LENGTH_BYTES = 4
 _CHUNK_BYTES = 64 * limits.KIB
 _BLOCK_BYTES = 4 * limits.KIB  # the least that a file takes on disk
@@ -100,10 +101,11 @@ class LogRetention:
     budget_bytes: int
 
     @classmethod
-    def of(cls, nodes: NodeSettings) -> LogRetention:
+    def of(cls, nodes: NodeSettings, disk_bytes: int) -> LogRetention:
+        default_bytes = min(quantity.memory_bytes(DEFAULT_DELETED_LOG_BUDGET), disk_bytes * _DISK_PERCENT // 100)
         return cls(
             durations.parse_seconds(nodes.deleted_pod_log_retention or DEFAULT_DELETED_LOG_RETENTION),
-            quantity.memory_bytes(nodes.deleted_pod_log_budget or DEFAULT_DELETED_LOG_BUDGET),
+            quantity.memory_bytes(nodes.deleted_pod_log_budget or str(default_bytes)),
         )
 
     def has_expired(self, part: KeptPart, now: float) -> bool:
@@ -167,11 +169,12 @@ class DeletedLogs:
         clock: Clock,
         settings: Callable[[], NodeSettings],
         is_disk_short: Callable[[], bool],
+        disk_bytes: int,
     ) -> None:
         self._directory = directory
         self._runtime = runtime
         self._clock = clock
-        self._settings = settings
+        self._retention: Callable[[], LogRetention] = lambda: LogRetention.of(settings(), disk_bytes)
         self._is_disk_short = is_disk_short
         self._parts: dict[str, KeptPart] = {}  # by file name
         self._copies: dict[trio.Event, str] = {}  # the namespace of each background copy, by the event of its end
@@ -193,7 +196,7 @@ class DeletedLogs:
             self._loaded.set()
             while True:
                 now = self._clock.settled_now().timestamp()
-                await self._remove(excess_parts(self._parts.values(), LogRetention.of(self._settings()), now))
+                await self._remove(excess_parts(self._parts.values(), self._retention(), now))
                 with trio.move_on_at(next_tick(_EXPIRE_SECONDS)):
                     await self._grown.wait()
 
@@ -202,7 +205,7 @@ class DeletedLogs:
 
         Older masters do not send ``namespace_uid``. Without it reads could not be authorized, so nothing is saved.
         """
-        if self._is_disk_short() or not (namespace_uid and LogRetention.of(self._settings()).seconds):
+        if self._is_disk_short() or not (namespace_uid and self._retention().seconds):
             return
         with trio.move_on_after(_READ_SECONDS):
             await self._listed.wait()
@@ -229,7 +232,7 @@ class DeletedLogs:
         with trio.move_on_after(_COPY_WAIT_SECONDS):
             for copied in [event for event, uid in self._copies.items() if uid == namespace_uid]:
                 await copied.wait()
-        retention, now = LogRetention.of(self._settings()), self._clock.settled_now().timestamp()
+        retention, now = self._retention(), self._clock.settled_now().timestamp()
         runs = defaultdict[tuple[str, str], list[KeptPart]](list)
         for part in self._parts.values():
             if part.namespace_uid == namespace_uid and not retention.has_expired(part, now):

@@ -194,6 +194,7 @@ class PodmanBuilder:
         rest, failure = await trio.to_thread.run_sync(lambda: log.finish(has_failed=code != 0))
         if rest:
             await on_output(rest)
+        code = KILLED if code and log.was_killed else code
         if failure and code != KILLED:
             raise BadRequest(failure)
         return code

@@ -17,6 +17,7 @@ from pathlib import Path
 from orchestr8.logs import get_logger
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
+from orchestr8.worker.runtime.logs import log_file_chain
 
 _MARKER = ".orchestr8"
 _NAME_CHARS = 255  # maximum file name length; pod names are truncated to fit
@@ -75,6 +76,17 @@ class LogDirectories:
                     with contextlib.suppress(OSError):
                         link.unlink()
             remove_tree(directory, ignore_errors=True)
+
+    def remove_rotated(self, disk: Path) -> bool:
+        """Remove each log's oldest rotated file if it is on that path's file system. Return whether there were any."""
+        has_removed = False
+        with contextlib.suppress(OSError):  # a pod was removed meanwhile
+            for log in [log for each in self._own_directories() for log in each.glob("*/*.log")]:
+                oldest = log_file_chain(log)[0]
+                if oldest.suffix[1:].isdecimal() and oldest.stat().st_dev == disk.stat().st_dev:
+                    oldest.unlink()
+                    has_removed = True
+        return has_removed
 
     def _own_directories(self, uids: Collection[str] | None = None) -> list[Path]:
         names = (name for name in _list_names(self._pods) if uids is None or _uid(name) in uids)

@@ -50,7 +50,7 @@ from orchestr8.worker.runtime.pod_cgroups import PodGroups
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_repair import PodmanRepair
-from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service, wait_for_service
+from orchestr8.worker.runtime.podman_service import START_SECONDS, ResetWatcher, open_service, wait_for_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
 from orchestr8.worker.runtime.sessions import open_attachment
@@ -111,6 +111,7 @@ class PodmanRuntime:
         self.builder = PodmanBuilder(socket_path, self._client, self._pod_groups, self._limits)
         self.apparmor = DefaultProfile()
         self._version = ""
+        self._resets = ResetWatcher()
         self._prepared = self._can_pin = False
         self._preparing = trio.Lock()
         self._mounting = trio.Lock()
@@ -118,6 +119,8 @@ class PodmanRuntime:
     # -- the service ----------------------------------------------------------------------------------
 
     async def ping(self) -> None:
+        if await self._resets.restart_if_reset(self._client.idle.storage):
+            self._client.idle.record_activity()
         await self._client.idle.ping(functools.partial(ping, self._socket_path))
 
     async def keep_service_running(self) -> None:
@@ -174,8 +177,7 @@ class PodmanRuntime:
         if self._can_pin and translate.can_pin(spec):
             with self._repair.creating(spec.pod_uid):
                 return await self._pinned.create(spec)
-        async with self._preparing:  # usually no container uses the image, so `podman image prune` removes it
-            await self.images.build_infra_image()
+        await self.images.build_infra_image()  # usually no container uses it, so `podman image prune` removes it
         body = translate.sandbox_body(fit_sandbox(spec, self._ids), INFRA_IMAGE, self._version)
         with self._repair.creating(spec.pod_uid):
             created = await self._client.call("POST", "/pods/create", body=body)

@@ -137,10 +137,16 @@ class PodmanImages:
         self._client = client
         self._files = RegistryFiles()
         self._directory = ""
+        self._importing = trio.Lock()
         self._listed: tuple[Image, ...] = ()
         self._listed_version: object = None
 
     async def find(self, reference: str) -> Image | None:
+        if reference == INFRA_IMAGE:  # build pods run it, and a prune may have removed it
+            await self.build_infra_image()
+        return await self._inspect(reference)
+
+    async def _inspect(self, reference: str) -> Image | None:
         try:
             return image((await self._client.call("GET", f"{_path(reference)}/json")).json())
         except ContainerNotFound:
@@ -246,8 +252,11 @@ class PodmanImages:
 
     async def build_infra_image(self) -> None:
         """Build the infra image from catatonit unless it exists. No registry is contacted."""
-        if await self.find(INFRA_IMAGE) is not None:
-            return
+        async with self._importing:
+            if await self._inspect(INFRA_IMAGE) is None:
+                await self._import_infra_image()
+
+    async def _import_infra_image(self) -> None:
         catatonit = shutil.which("catatonit", path="/usr/libexec/podman:/usr/lib/podman:/usr/bin:/usr/local/bin")
         if catatonit is None:
             remedy = install_command("catatonit")

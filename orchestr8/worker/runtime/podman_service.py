@@ -35,6 +35,7 @@ _POLL_SECONDS = 0.02
 _BACKOFF = Backoff(0.1, 5.0)  # kept short, because the node cannot start anything meanwhile
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
+_RESET_SECONDS = 2  # lets a reset finish removing its directories
 _UNUSED_SECONDS = 10  # the service exits after this long without a connection
 # Moves the socket from the standard input to descriptor 3. Only the child knows its PID before Podman starts.
 _ACTIVATE = ("sh", "-c", 'exec 3<&0 </dev/null; LISTEN_PID=$$ LISTEN_FDS=1 exec "$@"', "sh")
@@ -94,6 +95,35 @@ async def reload_registries(socket_path: str) -> None:
     for service in await trio.to_thread.run_sync(_service_pids):
         with contextlib.suppress(ProcessLookupError):
             os.kill(service, signal.SIGHUP)
+
+
+class ResetWatcher:
+    """Restarts a service that has outlived `podman system reset`, because only a new one creates the storage again."""
+
+    def __init__(self) -> None:
+        self._identity: tuple[int, int] | None = None
+
+    async def restart_if_reset(self, storage: str) -> bool:
+        before, self._identity = self._identity, None
+        with contextlib.suppress(OSError):
+            # Podman creates this file once and never writes it.
+            status = Path(storage, "userns.lock").stat()  # noqa: ASYNC240 - a cached inode costs less than a thread
+            self._identity = status.st_ino, status.st_mtime_ns
+        if before in (None, self._identity):
+            return False
+        get_logger().warning("podman's storage was reset; restarting its service")
+        await trio.sleep(_RESET_SECONDS)
+        await trio.to_thread.run_sync(_stop_service)
+        return True
+
+
+def _stop_service() -> None:
+    """Stop the service, which the next call starts again. Those of other users and in containers stay. Blocking."""
+    for pid in _service_pids():
+        with contextlib.suppress(OSError):
+            process = Path(f"/proc/{pid}")
+            if process.stat().st_uid == os.getuid() and (process / "ns/pid").samefile("/proc/self/ns/pid"):
+                os.kill(pid, signal.SIGTERM)
 
 
 def _service_pids() -> list[int]:

@@ -43,7 +43,8 @@ ALL_THERE = {name: FollowerProgress(0, True, 0.1) for name in LEADER.members}
 def holding(*objects: Object) -> View:
     state = State(kinds.LEVEL)
     writes = tuple(
-        Put(Key(obj.kind, obj.metadata.namespace or "", obj.metadata.name or ""), codec.encode(obj)) for obj in objects
+        Put(Key(kinds.name_of(obj), obj.metadata.namespace or "", obj.metadata.name or ""), codec.encode(obj))
+        for obj in objects
     )
     state.apply(encode_batch([Txn("r1", (), writes)]))
     return state.view()

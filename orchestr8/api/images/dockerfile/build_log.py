@@ -31,6 +31,7 @@ class BuildLog:
         self._step: PlanStep | None = None
         self._shown: set[Instruction] = set()
         self._pending = self._error = ""
+        self.was_killed = False  # Podman exits with 1 if the kernel has killed the first process of a step
 
     def feed(self, data: bytes) -> bytes:
         """Return the output to show. An incomplete line is held back, because it may end with a part of a secret."""
@@ -57,6 +58,7 @@ class BuildLog:
         return rest, origin.error(f"`{origin.text}` failed: {cause[-1000:]}").message
 
     def _translate(self, line: str) -> str:
+        self.was_killed |= "container exited on killed" in line
         if (found := _STEP.search(line)) and (step := self._find_step(found, line)):
             before, self._error, self._step = self._error + line[: found.start()], "", step
             before += "\n" if before[-1:] not in "\n" else ""

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
-from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
-from orchestr8.applications.project_request import BUNDLE_PART, ProjectRequest, UpOptions
+from orchestr8.applications.project_request import ProjectRequest, UpOptions
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
 from orchestr8.compose.cluster_inputs import RECREATED, volume_paths

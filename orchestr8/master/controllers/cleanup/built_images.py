@@ -40,7 +40,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if not built and not any(each.namespaces for each in images):
         return NOTHING
     cutoff = now.wall - timedelta(seconds=limits.BUILT_IMAGE_KEEP_SECONDS)
-    old = [each for each in built if _last_requested(each, now) < cutoff]
+    old = [each for each in built if last_requested(each, now.wall) < cutoff]
     used = _images_in_use(view) if old else set()
     unused = [each for each in old if used.isdisjoint(each.spec.names)]
     disowned = (_without_deleted_namespaces(view, each) for each in images if each not in unused)
@@ -78,8 +78,8 @@ def _is_finished_build(pod: Pod) -> bool:
     return BUILD_LABEL in pod.metadata.labels and pod.has_finished and pod.spec.containers[0].image == PAUSE_IMAGE
 
 
-def _last_requested(image: LoadedImage, now: Moment) -> datetime:
-    created = image.metadata.creation_timestamp or now.wall
+def last_requested(image: LoadedImage, now: datetime) -> datetime:
+    created = image.metadata.creation_timestamp or now
     with contextlib.suppress(ValueError, TypeError):
         return max(created, datetime.fromisoformat(image.metadata.annotations.get(REQUESTED_AT, "")))
     return created

@@ -1,4 +1,4 @@
-"""Delete expired Events, finished pods, certificate signing requests and join tokens. Pure.
+"""Delete expired Events, finished pods, certificate signing requests, join tokens and uploads. Pure.
 
 Each class is one controller, listed in master/controller_registry.py.
 """
@@ -13,7 +13,10 @@ from orchestr8 import limits
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.core.configuration import Secret
+from orchestr8.api.operation import RELEASE
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import BUNDLE_PART
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state.event_summaries import last_seen
 from orchestr8.pki import join_tokens
@@ -25,6 +28,7 @@ FINISHED_PODS_KEPT = 1_000
 DECIDED_REQUEST_KEPT, PENDING_REQUEST_KEPT = timedelta(hours=1), timedelta(hours=24)
 POD_REQUEST_KEPT = timedelta(minutes=30)
 EXPIRED_TOKEN_KEPT = timedelta(days=1)
+UPLOAD_KEPT = timedelta(hours=1)
 _DELETE_BATCH_SIZE = 500
 _CHECK_INTERVAL_SECONDS = 60  # event expiry does not need to be precise
 _ALL_EVENTS = Key("Event", "", "")
@@ -163,6 +167,30 @@ class JoinTokens:
     @staticmethod
     def all_keys(view: View) -> Iterator[Key]:
         return (stored.key for stored in view.stored_list(Secret.__name__, join_tokens.NAMESPACE))
+
+
+class BundleParts:
+    """Controller that deletes the Secrets with a project's files that a killed client has left."""
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment) -> Plan:
+        """Reconcile one Secret. Requests are encrypted, so it stays while its namespace has any release."""
+        secret = view.get(Secret, key.namespace, key.name)
+        if secret is None or secret.type != BUNDLE_PART:
+            return NOTHING
+        is_needed = any(each.spec.type == RELEASE for each in unfinished_requests(view, key.namespace))
+        if is_needed or abs(now.wall - (secret.metadata.creation_timestamp or now.wall)) < UPLOAD_KEPT:
+            return Plan((), wake_at=now.wall + UPLOAD_KEPT)
+        return Plan((Remove(secret),))
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.before is None and change.after is not None and BUNDLE_PART.encode() in change.after.json:
+            yield change.key
+
+    @staticmethod
+    def all_keys(view: View) -> Iterator[Key]:
+        return (stored.key for stored in view.stored_list(Secret.__name__) if BUNDLE_PART.encode() in stored.json)
 
 
 def _age(pod: Pod) -> tuple[float, str]:

@@ -13,7 +13,7 @@ from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
+from orchestr8.api.well_known import DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HeartbeatTimes
@@ -106,8 +106,21 @@ def _slow_runtime(node: Node) -> Iterator[Problem]:
 
 def _under_pressure(node: Node) -> Iterator[Problem]:
     name = node.metadata.name
-    for each in node.status.conditions:
-        if each.status == "True" and "Pressure" in each.type:
+    active = {each.type: each for each in node.status.conditions if each.status == "True"}
+    if (filling := active.get(DISK_FILLING_CONDITION)) is not None:
+        usage, remedy = from_message(filling.message or "")
+        pressure = active.pop("DiskPressure", None)
+        state = "is under pressure (DiskPressure) and accepts no new pods" if pressure else "is low on disk space"
+        yield Problem(
+            reason="DiskPressure" if pressure else "DiskFilling",
+            cause=f"node {name} {state}: {usage}",
+            hurts=f"node {name}",
+            remedy=remedy,
+            hosts=() if remedy.startswith("orchestr8") else (name,),
+            since=(pressure or filling).last_transition_time,
+        )
+    for each in active.values():
+        if "Pressure" in each.type:
             yield Problem(
                 reason=each.type,
                 cause=f"node {name} is under pressure ({each.type}) and accepts no new pods",

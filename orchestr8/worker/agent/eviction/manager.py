@@ -1,7 +1,7 @@
 """Node-pressure eviction: measures the host, sets the pressure conditions, and evicts pods when necessary.
 
-Each measurement shows the effect of the previous action. Under disk pressure, unused images are removed first, and then
-the oldest entries of the volume trash. Pods are then evicted one at a time, each only after the previous one is gone.
+Each measurement shows the effect of the previous action. Under disk pressure, node/disk_space.py frees what it can, and
+then the oldest entries of the volume trash go. Pods are then evicted one at a time, each after the previous is gone.
 thresholds.py decides which resource is low, and ranking.py picks the pod.
 Source: Kubernetes, "Node-pressure Eviction".
 """
@@ -14,6 +14,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.machinery import durations, quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
@@ -34,6 +35,7 @@ from orchestr8.worker.agent.eviction.thresholds import (
     Threshold,
     advance,
     allocatable_level,
+    find_low_disk,
     signal_levels,
     thresholds,
 )
@@ -45,14 +47,14 @@ from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 
 CHECK_SECONDS = 2.0
 GONE_SECONDS = 30.0  # how long to wait for an evicted pod's cleanup before considering the next pod
-COLLECT_SECONDS = 30.0  # pause after a garbage collection that freed nothing
+COLLECT_SECONDS = 30.0  # pause after finding nothing to free on a disk, unless it keeps filling
 
 
 class EvictionManager:
     """Measures the host and evicts pods when a resource runs low.
 
-    ``allocatable()`` returns the node's allocatable resources. ``collect(missing_bytes)`` removes unused images and
-    returns the bytes freed. ``on_change`` is called when the node's pressure conditions change.
+    ``allocatable()`` returns the node's allocatable resources. ``collect(shortage)`` returns whether it has freed disk
+    space. ``on_change`` is called when the pressure conditions change, and when ``low_disk`` is set or cleared.
     ``evict_trash(directory)`` deletes one trash entry on that directory's file system and returns whether it did.
     """
 
@@ -60,38 +62,51 @@ class EvictionManager:
         self,
         context: AgentContext,
         allocatable: Callable[[], Mapping[str, str]],
-        collect: Callable[[int], Awaitable[int]],
+        collect: Callable[[Shortage], Awaitable[bool]],
         on_change: Callable[[], None],
         evict_trash: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._context = context
         self._allocatable = allocatable
-        self._collect_images = collect
+        self._collect = collect
         self._on_change = on_change
         self._evict_trash = evict_trash
         self._pressure: Pressure = NO_PRESSURE
         self._configured: NodeSettings | None = None  # the settings that the next two values were derived from
         self._thresholds: tuple[Threshold, ...] = ()
         self._allocatable_bytes = 0
-        self._image_dir = ""
-        self._collected_at = -COLLECT_SECONDS
+        self.image_dir = ""
+        self.low_disk: Shortage | None = None
+        self.smallest_disk_bytes = context.facts.storage_bytes
+        self._retries: dict[str, tuple[float, int]] = {}  # by signal: the time, or else the level, that ends a pause
 
     @property
     def conditions(self) -> frozenset[str]:
         return self._pressure.conditions
 
+    @property
+    def is_below_disk_threshold(self) -> bool:
+        return any(each.threshold.condition == DISK for each in self._pressure.shortages)
+
+    def directory_of(self, short: Shortage) -> str:
+        """Return a directory on the disk that is short, or "" for the node's own."""
+        return self.image_dir if short.threshold.signal.startswith("imagefs.") else ""
+
     def refusal(self, pod: Pod) -> str:
         """Return why a new pod cannot be admitted now, or "" if it can."""
-        return ranking.refusal_reason(pod, self.conditions)
+        # Nothing replaces a rejected build pod, so it does not wait for the condition's transition period.
+        has_room = BUILD_LABEL in pod.metadata.labels and not self.is_below_disk_threshold
+        return ranking.refusal_reason(pod, self.conditions - {DISK} if has_room else self.conditions)
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
         """Periodically measure the host and reclaim resources. ``tasks`` maps pod UIDs to their tasks."""
         while True:
             await self._locate_image_directory()
             await self.measure()
-            if self._pressure.shortages:
+            for short in self._pressure.shortages:
                 try:
-                    await self._reclaim(self._pressure.shortages, tasks)
+                    if await self._reclaim(short, tasks):
+                        break
                 except (RuntimeUnavailable, RuntimeFailed) as error:
                     get_logger().warning("failed to reclaim resources", why=error.message)
             await trio.sleep_until(next_tick(CHECK_SECONDS))
@@ -104,21 +119,25 @@ class EvictionManager:
             self._allocatable_bytes = quantity.memory_bytes(self._allocatable()["memory"])
             self._configured = settings
         try:
-            measured = await self._context.host.measure(self._image_dir)
+            measured = await self._context.host.measure(self.image_dir)
         except OSError as error:
             get_logger().error("failed to measure the host", why=str(error))
             return
         period = settings.eviction_pressure_transition_period
-        before = self.conditions
+        levels = signal_levels(measured) | await self._allocatable_memory_level(measured)
+        before, was_low = self.conditions, self.low_disk is not None
+        self.low_disk = find_low_disk(self._thresholds, levels)
+        self.smallest_disk_bytes = min(measured.node.total_bytes, measured.images.total_bytes)
         self._pressure = advance(
             self._pressure,
             self._thresholds,
-            signal_levels(measured) | await self._allocatable_memory_level(measured),
+            levels,
             self._context.clock.monotonic_seconds(),
             transition_seconds=durations.parse_seconds(period) if period is not None else None,
         )
         if self.conditions != before:
             get_logger().warning("node pressure conditions changed", before=sorted(before), now=sorted(self.conditions))
+        if self.conditions != before or was_low != (self.low_disk is not None):
             self._on_change()
 
     async def _allocatable_memory_level(self, measured: HostMeasurement) -> dict[str, SignalLevel]:
@@ -136,36 +155,30 @@ class EvictionManager:
 
     # -- reclaiming resources -------------------------------------------------------------------------
 
-    async def _reclaim(self, short: tuple[Shortage, ...], tasks: Mapping[str, PodTask]) -> None:
-        first = short[0]
-        message = f"Attempting to reclaim {first.threshold.resource}"
-        self._context.outbox.node_warning(self._context.settings.node_name, "EvictionThresholdMet", message)
-        if first.threshold.condition == DISK and (await self._free_image_space(first) or await self._free_trash(first)):
-            return
-        for candidate in ranking.ranked(first.threshold.condition, await self._candidates(first, tasks)):
-            task = tasks.get(candidate.uid)
-            if task is not None and await self._evict(first, candidate, task):
-                self._context.timings.evictions[first.threshold.signal] += 1
-                return
-        get_logger().warning("no pods left to evict", resource=first.threshold.resource)
-
-    async def _free_image_space(self, short: Shortage) -> bool:
-        """Remove unused images. Return whether space was freed, in which case the caller measures again first."""
-        now = self._context.clock.monotonic_seconds()
-        if now - self._collected_at < COLLECT_SECONDS:
+    async def _reclaim(self, short: Shortage, tasks: Mapping[str, PodTask]) -> bool:
+        """Take one step against a shortage, and return whether there was one."""
+        threshold, now = short.threshold, self._context.clock.monotonic_seconds()
+        retry_at, retry_below = self._retries.get(threshold.signal, (now, 0))
+        if now < retry_at and short.level.available >= retry_below:
             return False
-        freed_bytes = 0
-        try:
-            freed_bytes = await self._collect_images(short.missing)
-        except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().warning("failed to remove unused images", why=error.message)
-        if not freed_bytes:
-            self._collected_at = now
-        return bool(freed_bytes)
+        message = f"Attempting to reclaim {threshold.resource}"
+        self._context.outbox.node_warning(self._context.settings.node_name, "EvictionThresholdMet", message)
+        if threshold.condition == DISK and (await self._collect(short) or await self._free_trash(short)):
+            return True
+        candidates = ranking.worth_evicting(short, await self._candidates(short, tasks))
+        for candidate in ranking.ranked(threshold.condition, candidates):
+            task = tasks.get(candidate.uid)
+            if task is not None and await self._evict(short, candidate, task):
+                self._context.timings.evictions[threshold.signal] += 1
+                return True
+        get_logger().warning("no pod is worth evicting", resource=threshold.resource)
+        if threshold.condition == DISK:
+            retry_below = short.level.available - ranking.meaningful_amount(short)
+            self._retries[threshold.signal] = (now + COLLECT_SECONDS, retry_below)
+        return False
 
     async def _free_trash(self, short: Shortage) -> bool:
-        directory = self._image_dir if short.threshold.signal.startswith("imagefs.") else ""
-        return self._evict_trash is not None and await self._evict_trash(directory)
+        return self._evict_trash is not None and await self._evict_trash(self.directory_of(short))
 
     async def _evict(self, short: Shortage, candidate: Candidate, task: PodTask) -> bool:
         """Evict a pod and wait, with a timeout, until it is gone. Return False if it was already terminating."""
@@ -213,9 +226,9 @@ class EvictionManager:
         return volumes | await container_bytes(self._context.runtime, task.observed)
 
     async def _locate_image_directory(self) -> None:
-        if not self._image_dir:
+        if not self.image_dir:
             try:
-                self._image_dir = await self._context.runtime.images.directory()
+                self.image_dir = await self._context.runtime.images.directory()
             except (RuntimeUnavailable, RuntimeFailed):
                 return  # Retried on the next cycle. Until then the image file system is not monitored.
 

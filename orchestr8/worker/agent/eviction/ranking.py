@@ -17,8 +17,11 @@ from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT
 from orchestr8.worker.agent.eviction.thresholds import DISK, MEMORY, PIDS, Shortage
+from orchestr8.worker.agent.pods.container_spec import is_proxy
 
 _REQUESTED = {MEMORY: "memory", DISK: "ephemeral-storage"}
+_MEANINGFUL_BYTES_MAX = 256 << 20
+_ENTRY_BYTES = 12  # the least that a file takes in its directory, which bounds the inodes that a pod can hold
 
 
 class Candidate(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,6 +53,26 @@ def ranked(condition: str, candidates: Iterable[Candidate]) -> list[Candidate]:
         return (candidate.critical, within, priority, -excess, candidate.uid)
 
     return sorted(candidates, key=order)
+
+
+def worth_evicting(short: Shortage, candidates: Iterable[Candidate]) -> list[Candidate]:
+    """Return the candidates whose eviction helps. Every site needs the proxy, so it is never among them.
+
+    A pod cannot return to a node under disk pressure. If evictions cannot end the pressure, a pod therefore stays until
+    it holds more than is left, which stops a runaway writer before the disk is full.
+    """
+    others = [each for each in candidates if not is_proxy(each.pod, each.pod.spec.containers[0])]
+    if short.threshold.condition != DISK:
+        return others
+    unit = _ENTRY_BYTES if short.threshold.resource == "inodes" else 1
+    large = [each for each in others if each.total // unit >= meaningful_amount(short)]
+    if sum(each.total for each in large) // unit >= short.threshold.missing(short.level, reclaiming=False):
+        return large
+    return [each for each in large if each.total // unit >= short.level.available]
+
+
+def meaningful_amount(short: Shortage) -> int:
+    return min(short.level.total // 100, _MEANINGFUL_BYTES_MAX)
 
 
 def requested(pod: Pod, condition: str) -> int:

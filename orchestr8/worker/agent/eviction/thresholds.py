@@ -26,6 +26,7 @@ MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
 # operator who expects the node to recover promptly.
 TRANSITION_SECONDS = {MEMORY: 300.0, DISK: 30.0, PIDS: 300.0}
 DEFAULT_SOFT_GRACE_SECONDS = 30
+_MARGIN_PERCENT, _MARGIN_BYTES_MAX = 10, 5 << 30
 ALLOCATABLE = "allocatableMemory.available"
 _HOST_MEMORY = "memory.available"
 _RESOURCES = {  # signal -> (condition, resource name in messages), in the order they are handled
@@ -150,6 +151,17 @@ class Shortage(msgspec.Struct, frozen=True, kw_only=True):
     threshold: Threshold
     level: SignalLevel
     missing: int
+
+
+def find_low_disk(thresholds: tuple[Threshold, ...], levels: Mapping[str, SignalLevel]) -> Shortage | None:
+    """Return the disk that is furthest from having a margin of free space above its threshold, if any lacks it."""
+    low = []
+    for each in thresholds:
+        if each.resource == "ephemeral-storage" and (level := levels.get(each.signal)):
+            margin = min(level.total * _MARGIN_PERCENT // 100, _MARGIN_BYTES_MAX)
+            if (missing := each.missing(level, reclaiming=False) + margin) > 0:
+                low.append(Shortage(threshold=each, level=level, missing=missing))
+    return max(low, key=lambda each: each.missing, default=None)
 
 
 class Pressure(msgspec.Struct, frozen=True, kw_only=True):

@@ -118,6 +118,14 @@ class Host(Protocol):
         """Measure the host. ``image_dir`` is the runtime's image directory, or "" for the state directory."""
         ...
 
+    async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
+        """Return the mount point of a directory ("" is the node's), and our bytes there by kind. Raises OSError."""
+        ...
+
+    async def remove_rotated_logs(self, directory: str) -> bool:
+        """Remove the containers' rotated logs if they are on the directory's disk. Return whether there were any."""
+        ...
+
     async def resolv_conf(self) -> str:
         """Return the contents of the node's resolv.conf, or "" if it does not exist."""
         ...

@@ -32,11 +32,13 @@ from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.agent.host.build_confinement import can_confine_builds
 from orchestr8.worker.agent.host.cdi import AdaptedDevices
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices, prepare_cdi
+from orchestr8.worker.agent.host.disk_usage import measure_holders
 from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import host_paths
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost, volume_failures
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from orchestr8.worker.runtime.log_directories import LogDirectories
 
 T = TypeVar("T")
 
@@ -65,6 +67,13 @@ class LinuxHost:
 
     async def measure(self, image_dir: str) -> HostMeasurement:
         return await self._in_thread(measure.measure, self._state, image_dir)
+
+    async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
+        arguments = Path(directory or self._state), self._state, Path(self.volumes.root), image_dir
+        return await trio.to_thread.run_sync(measure_holders, *arguments, abandon_on_cancel=True)
+
+    async def remove_rotated_logs(self, directory: str) -> bool:
+        return await self._in_thread(LogDirectories().remove_rotated, Path(directory or self._state))
 
     async def pod_bytes(self, pod_uid: str) -> int:
         return await self._in_thread(self._files.pod_bytes, pod_uid)

@@ -34,6 +34,7 @@ class ImageGarbageCollector:
         self._applied_registries: Sequence[RegistrySettings] | None = None
         self._thresholds = context.assignments().settings().spec.images
         self._settings_changed = Wakeup()
+        self._listed: set[str] = set()
 
     async def load_records(self) -> None:
         """Load the pull records that a previous run of the agent saved."""
@@ -88,13 +89,14 @@ class ImageGarbageCollector:
             if all(removed):
                 removed_bytes += victim.size_bytes
                 get_logger().info("removed an image", names=victim.names, size_bytes=victim.size_bytes, why=victim.why)
-        if unused:
+        listed_before, self._listed = self._listed, {name for image in images for name in image.names}
+        if unused or listed_before - self._listed:  # another program may have removed images
             self._images.forget_all()
-        if missing_bytes:
+        if missing_bytes and not needed_bytes:
             percent = 100 * disk.used_bytes // max(1, disk.capacity_bytes)
             message = (
                 f"The image file system is {percent} % full (threshold {settings.high_threshold_percent} %); "
-                f"{missing_bytes} more bytes must be freed, but no unused images are left to remove"
+                f"{missing_bytes} more bytes must be freed, but every pulled image is in use: see `orchestr8 status`"
             )
             context.outbox.node_warning(context.settings.node_name, "FreeDiskSpaceFailed", message)
         return removed_bytes

@@ -8,7 +8,7 @@ deletion; older masters, which do not support loaded images, never do.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 import trio
@@ -19,7 +19,17 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.rpc.methods.nodes import IMAGE_CHECK, IMAGE_FETCH, IMAGE_LOADED, CheckParams, FetchParams, LoadedParams
+from orchestr8.rpc.methods.nodes import (
+    IMAGE_CHECK,
+    IMAGE_FETCH,
+    IMAGE_LOADED,
+    IMAGE_RECLAIM,
+    CheckParams,
+    FetchParams,
+    LoadedParams,
+    ReclaimParams,
+    ReclaimUrgency,
+)
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -34,6 +44,8 @@ _RETRY_SECONDS = 3.0
 _PROGRESS_SECONDS = 1.0  # each report is a write that every node receives, so larger clusters report less often
 _NODES_PER_INTERVAL = 5
 _CALL_SECONDS = 10.0
+_REMOVAL_SECONDS, _POLL_SECONDS = 30.0, 0.1
+_LOST_ROLLBACKS_KEPT = 100
 _IDLE_TIMEOUT_SECONDS = 30.0  # the longest wait for more data of a blob
 _ORPHAN_SECONDS = 3600.0  # blobs that never became part of an image are removed after this time
 
@@ -55,7 +67,11 @@ class LoadedImages:
     """Syncs this node's manually loaded images. ``connection()`` returns the current master connection, if any."""
 
     def __init__(
-        self, context: AgentContext, images: ImageManager, connection: Callable[[], RpcConnection | None]
+        self,
+        context: AgentContext,
+        images: ImageManager,
+        connection: Callable[[], RpcConnection | None],
+        on_loaded: Callable[[], None],
     ) -> None:
         self._context = context
         self._images = images
@@ -65,8 +81,12 @@ class LoadedImages:
         self._received: dict[str, int] = {}
         self._loaded: dict[str, LoadedOn] = {}  # as last reported; the masters' copy may lag
         self._expected: set[str] = set()  # blobs of uploads in progress
-        self._reporting = trio.Lock()
+        self._reporting, self._removing = trio.Lock(), trio.Lock()
         self._woken = Wakeup()
+        self._on_loaded = on_loaded
+        self._built: dict[str, set[str]] = {}  # the blobs of builds whose LoadedImage has not arrived, by manifest
+        self._lost_rollbacks: list[tuple[str, str]] = []  # the namespace and message, until a build there shows it
+        images.on_missing = self._check_again
 
     def changed(self) -> None:
         self._woken.set()
@@ -82,9 +102,37 @@ class LoadedImages:
             self._expected.add(digest)
         self._received[digest] = self._received.get(digest, 0) + count
 
-    def keep(self, digest: str) -> None:
-        """Keep a blob of an image that was built here until its LoadedImage arrives."""
-        self._expected.add(digest)
+    def keep(self, blobs: Sequence[ImageBlob]) -> None:
+        """Keep the blobs of an image that was built here until its LoadedImage arrives."""
+        self._built[blobs[0].digest] = {each.digest for each in blobs}
+
+    async def delete_old_build(self, urgency: ReclaimUrgency, budget_bytes: int = 0) -> bool:
+        """Have a master delete one old build, and wait until its space is free. Return whether there was one."""
+        try:
+            with trio.fail_after(_CALL_SECONDS):
+                deleted = await IMAGE_RECLAIM.call(self._connection(), ReclaimParams(urgency, budget_bytes))
+        except (Orchestr8Error, trio.TooSlowError) as error:  # released masters lack this call
+            get_logger().info("failed to delete an old build", why=str(error) or "timed out")
+            return False
+        for namespace, rollback in deleted.rollbacks:
+            text = f"Deleted an old build to free disk space: you can no longer roll back {rollback} in {namespace}"
+            self._context.outbox.node_warning(self._context.settings.node_name, "RollbackDeleted", text)
+            self._lost_rollbacks = [*self._lost_rollbacks, (namespace, text)][-_LOST_ROLLBACKS_KEPT:]
+        with trio.move_on_after(_REMOVAL_SECONDS):
+            while deleted.image in self._records or self._removing.locked():  # noqa: ASYNC110 - a short, rare poll
+                await trio.sleep(_POLL_SECONDS)
+        return bool(deleted.image)
+
+    def take_lost_rollbacks(self, namespace: str) -> list[str]:
+        texts = [text for owner, text in self._lost_rollbacks if owner == namespace]
+        self._lost_rollbacks = [each for each in self._lost_rollbacks if each[0] != namespace]
+        return texts
+
+    def _check_again(self, reference: str) -> None:
+        """Load an image from its blobs again, because a pod needs it and another program has removed it."""
+        if names := {name for name, record in self._records.items() if reference in record.names}:
+            self._checked -= names
+            self._woken.set()
 
     async def run(self) -> None:
         self._records = load_records(await self._context.host.load(FILE))
@@ -92,7 +140,8 @@ class LoadedImages:
         while True:
             settled = await self._sync_images()
             assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
-            settled = await self._remove_deleted(assigned) and settled
+            async with self._removing:
+                settled = await self._remove_deleted(assigned) and settled
             await self._remove_orphaned_blobs(assigned)
             with trio.move_on_after(_RESYNC_SECONDS if settled else _RETRY_SECONDS):
                 await self._woken.wait()
@@ -186,6 +235,7 @@ class LoadedImages:
         self._records[name] = record
         await self._save()
         self._checked.add(name)
+        self._on_loaded()
         get_logger().info("loaded an image", image=image.spec.names)
 
     async def _is_in_runtime(self, image: LoadedImage) -> bool:
@@ -265,8 +315,8 @@ class LoadedImages:
                     del self._records[name]
                     self._loaded.pop(name, None)
                     self._checked.discard(name)
+                    await self._remove_unneeded_blobs(record.digests, assigned)  # a full disk would fail the save
                     await self._save()
-                    await self._remove_unneeded_blobs(record.digests, assigned)
             self._images.forget_all()
         except (Orchestr8Error, trio.TooSlowError, KeyError) as error:
             get_logger().info("failed to remove deleted images; will retry", why=str(error) or "timed out")
@@ -274,7 +324,7 @@ class LoadedImages:
         return True
 
     async def _remove_unneeded_blobs(self, digests: tuple[str, ...], assigned: Mapping[str, LoadedImage]) -> None:
-        needed = self._needed_digests(assigned)
+        needed = self._needed_digests(assigned).union(*self._built.values())
         for digest in digests:
             if digest not in needed and digest not in self._expected:
                 await self._context.host.blobs.remove(digest)
@@ -284,10 +334,12 @@ class LoadedImages:
         """Remove the blobs of abandoned uploads."""
         needed = self._needed_digests(assigned)
         self._expected -= needed
+        self._built = {manifest: blobs for manifest, blobs in self._built.items() if manifest not in needed}
         for blob in await self._context.host.blobs.list_blobs():
             if blob.digest not in needed and blob.touched_seconds_ago > _ORPHAN_SECONDS:
                 await self._context.host.blobs.remove(blob.digest)
                 self._expected.discard(blob.digest)
+                self._built.pop(blob.digest, None)
 
     def _needed_digests(self, assigned: Mapping[str, LoadedImage]) -> set[str]:
         needed = {blob.digest for image in assigned.values() for blob in image.spec.blobs}

@@ -68,6 +68,7 @@ class ImageManager:
         self.collect_now = Wakeup()  # set when a pull runs out of space, to trigger garbage collection
         self.shared_pulls = SharedPulls()
         self.private_names: set[str] = set()  # of the private images on this node; loaded_images.py maintains it
+        self.on_missing: Callable[[str], None] = lambda _: None  # lets loaded_images.py restore a pruned image
         self._store = store
         self._assignments = assignments
         self._clock = clock
@@ -125,6 +126,8 @@ class ImageManager:
         local = cached.get(reference) or await self._store.find(reference)
         if local is not None:
             cached[reference] = local  # no effect if the cache was replaced during the lookup
+        else:
+            self.on_missing(reference)
         return local
 
     def forget(self, image: str) -> None:

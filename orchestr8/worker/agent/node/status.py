@@ -82,6 +82,7 @@ class NodeStatusManager:
         pressures: Callable[[], frozenset[str]],
         network: Callable[[], NodeNetworkReport],
         newest: Callable[[Sequence[Image]], tuple[NewestImage, ...]],
+        disk_conditions: Callable[[], tuple[ConditionRow, ...]],
         woken: Wakeup,
     ) -> None:
         self._context = context
@@ -92,6 +93,7 @@ class NodeStatusManager:
         self._pressures = pressures
         self._network = network
         self._newest = newest
+        self._disk_conditions = disk_conditions
         self._woken = woken
         self._updates = UpdateConditions(context.host)
         self._runtime_version = ""
@@ -175,7 +177,7 @@ class NodeStatusManager:
             driver_problems=(*self._plugins.problems(), *self._devices.problems),
             nfs_problems=context.host.volumes.problems(),
             volumes_in_use=self._plugins.volumes_in_use(),
-            updates=updates,
+            other_conditions=(*updates, *self._disk_conditions()),
             before=self._status,
             now=context.clock.now(),
         )
@@ -219,7 +221,7 @@ def node_status(
     driver_problems: Sequence[str] = (),
     nfs_problems: Mapping[str, str] = MappingProxyType({}),
     volumes_in_use: tuple[str, ...] = (),
-    updates: tuple[ConditionRow, ...] = (),
+    other_conditions: tuple[ConditionRow, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
 ) -> NodeStatus:
@@ -234,7 +236,7 @@ def node_status(
     lines = "\n".join(" ".join(each.split())[:_PROBLEM_CHARS] for each in problems[:_PROBLEMS_MAX])
     rows = (
         *network.conditions,
-        *updates,
+        *other_conditions,
         *([(DRIVER_PROBLEM_CONDITION, True, "DriverFailing", lines)] if lines else []),
     )
     return NodeStatus(

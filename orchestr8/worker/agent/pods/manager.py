@@ -42,6 +42,7 @@ _SOURCE_KINDS = (
 )
 ADMIT_SECONDS = 5.0  # retry interval for resizes and waiting pods
 _RETRY_SECONDS = 1.0
+_REJECTIONS_KEPT = 256
 _ADOPTION_SECONDS = 10.0
 
 
@@ -233,6 +234,10 @@ class PodManager:
             why = why and f"Pod was rejected: {why}"
         if why:
             task.fail(reason, why, 0.0)
+            rejected = self._context.rejected_pods
+            rejected[task.name.uid] = why
+            if len(rejected) > _REJECTIONS_KEPT:
+                del rejected[next(iter(rejected))]
 
     async def _run(self, task: PodTask) -> None:
         await run_with_restarts("a pod's task", task.run, report=task.report_error)

@@ -3,7 +3,7 @@
 Runtime events are only wake-up hints. A periodic listing of everything with our label catches missed events and finds
 orphaned sandboxes.
 
-By default a container keeps 10 log files of 10 MiB each; the spec.nodes.containerLog* settings change that.
+By default a container keeps up to 10 log files of 10 MiB each; the spec.nodes.containerLog* settings change that.
 """
 
 from __future__ import annotations
@@ -60,10 +60,11 @@ async def list_periodically(
                 on_stray(sandbox)
 
 
-async def rotate_logs_periodically(runtime: Runtime, assignments: Callable[[], Assignments]) -> None:
+async def rotate_logs_periodically(runtime: Runtime, assignments: Callable[[], Assignments], disk_bytes: int) -> None:
     """Periodically rotate the logs that are full."""
+    default_files = max(2, min(LOG_FILES_DEFAULT, round(disk_bytes / (1 << 30))))  # about 1 % of a small disk
     while True:
-        files = assignments().settings().spec.nodes.container_log_max_files or LOG_FILES_DEFAULT
+        files = assignments().settings().spec.nodes.container_log_max_files or default_files
         try:
             full = await runtime.rotate_logs(files)
         except (RuntimeUnavailable, RuntimeFailed, OSError) as error:

@@ -67,7 +67,7 @@ def kept(namespace, at, size_bytes=1):
 @contextlib.asynccontextmanager
 async def running(directory, at_seconds=0.0, store=DiskFileStore, **settings):
     clock, nodes = Clock(at_seconds - trio.current_time()), NodeSettings(**settings)
-    logs = DeletedLogs(store(directory / "kept"), FileRuntime(directory), clock, lambda: nodes, lambda: False)
+    logs = DeletedLogs(store(directory / "kept"), FileRuntime(directory), clock, lambda: nodes, lambda: False, 1 << 40)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(logs.run)
         yield logs

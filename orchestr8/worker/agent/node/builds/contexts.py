@@ -18,8 +18,10 @@ from orchestr8 import limits
 from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
 from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.file_systems import fit_to_disk
 from orchestr8.worker.agent.host.blobs import Blob, DirectoryBlobStore
 
+_DISK_PERCENT = 10
 _HEADER_BYTES = 64 * limits.KIB  # of one entry
 
 
@@ -35,10 +37,11 @@ class ContextStore(DirectoryBlobStore):
             stored = await self.list_blobs()
             others = sum(each.digest != digest for each in stored)
             total_bytes = sum(each.here_bytes for each in stored) + max(len(data), size_bytes - offset)
-            if total_bytes > limits.BUILD_UPLOAD_BYTES or others >= limits.BUILD_UPLOADS:
+            max_bytes = fit_to_disk(limits.BUILD_UPLOAD_BYTES, _DISK_PERCENT, self._directory)
+            if total_bytes > max_bytes or others >= limits.BUILD_UPLOADS:
                 raise BadRequest(
                     f"a node keeps at most {limits.BUILD_UPLOADS} build contexts and "
-                    f"{limits.BUILD_UPLOAD_BYTES >> 20} MiB for a namespace: wait for its builds, or exclude files. "
+                    f"{max_bytes >> 20} MiB for a namespace: wait for its builds, or exclude files. "
                     "Abandoned uploads expire after an hour"
                 )
             return await super().append(digest, offset, data, size_bytes)

@@ -12,6 +12,7 @@ from pathlib import Path
 from orchestr8 import limits
 from orchestr8.api.images.builds import BuildResult, read_details
 from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.file_systems import fit_to_disk
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.agent.node.builds.contexts import BuildContexts, unpack_context
@@ -99,7 +100,7 @@ class BuildFiles:
 
         The caches of the namespaces in ``building`` are neither touched nor counted.
         """
-        idle, freed = [], 0
+        idle, freed, keep_bytes = [], 0, fit_to_disk(keep_bytes, limits.BUILD_CACHE_PERCENT, self._caches)
         for cache in [each for each in self._caches.glob("*") if _namespace_of(each) not in building]:
             if cache.suffix == _DELETED:
                 remove_tree(cache)
@@ -114,6 +115,12 @@ class BuildFiles:
             self.remove_cache(cache)
             freed += size
         return freed
+
+    def remove_oldest_cache(self, building: Collection[str]) -> bool:
+        idle = [each for each in self._caches.glob("*") if _namespace_of(each) not in building]
+        if idle:
+            self.remove_cache(min(idle, key=lambda each: each.stat().st_mtime))
+        return bool(idle)
 
     def remove_caches(self) -> None:
         if self._caches.exists():

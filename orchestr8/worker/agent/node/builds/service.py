@@ -6,10 +6,11 @@ import codecs
 import contextlib
 import dataclasses
 import datetime as dt
+import functools
 import itertools
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -26,8 +27,10 @@ from orchestr8.rpc.methods import ReplyStream, TypedStream
 from orchestr8.rpc.methods.workers import IMAGE_BUILD, IMAGE_CONTEXT_PUT, BlobProgress, ContextParams
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.build_queue import BuildQueue, QueuedBuild, QueueLimits
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.loaded_blobs import receive_blob
+from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.agent.node.builds.waiting import CONDITION_REASONS, describe_wait
@@ -39,6 +42,7 @@ from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
 from orchestr8.worker.runtime.dockerfile_process import read_dockerfile
 from orchestr8.worker.runtime.podman_layers import image_layer_digests
 
+_SPACE_HINT = "To see what holds the space, run `orchestr8 status`"
 _POLL_SECONDS = 0.02
 _QUEUE_POLL_SECONDS = 1.0
 _QUEUE_LIMITS = QueueLimits(limits.BUILDS_AT_ONCE, limits.PREVIEW_BUILDS_AT_ONCE, limits.SIBLING_PREVIEW_BUILDS_AT_ONCE)
@@ -58,7 +62,7 @@ class BuildTools:
 class BuildService:
     """Runs this node's builds in the order of a BuildQueue.
 
-    ``keep_blob`` protects a blob until its LoadedImage exists.
+    ``make_room`` frees disk space before a build.
     """
 
     def __init__(
@@ -67,13 +71,16 @@ class BuildService:
         tools: BuildTools,
         images: ImageManager,
         tasks: Mapping[str, PodTask],
-        keep_blob: Callable[[str], None],
+        loaded: LoadedImages,
+        make_room: Callable[[], Awaitable[None]],
     ) -> None:
         self._context = context
         self._builder, self._files = tools.builder, tools.files
         self._images = images
         self._tasks = tasks
-        self._keep_blob = keep_blob
+        self._loaded = loaded
+        self._make_room = make_room
+        self._build_ended = Wakeup()
         self._queue = BuildQueue(_QUEUE_LIMITS, limits.BUILD_HEAD_START_SECONDS)
         self._running: dict[str, trio.CancelScope] = {}  # by namespace
         self._cleaning = trio.Lock()  # no build starts while the files of idle namespaces are removed
@@ -82,27 +89,34 @@ class BuildService:
 
     async def prune_periodically(self) -> None:
         while True:
-            await self._prune(limits.BUILD_CACHE_BYTES)
-            await trio.sleep(_PRUNE_SECONDS)
+            started = trio.current_time()
+            await self._clean(functools.partial(self._files.prune, limits.BUILD_CACHE_BYTES))
+            await trio.sleep((trio.current_time() - started) * _MEASURE_SHARE)
+            with trio.move_on_after(_PRUNE_SECONDS):
+                await self._build_ended.wait()
 
-    async def free_disk(self) -> int:
-        """Stop the running builds and remove all caches. Return the bytes freed."""
-        stopped = list(self._running.values())
+    async def remove_oldest_cache(self) -> bool:
+        """Remove the least recently used cache that no build is using, and return whether there was one."""
+        return bool(await self._clean(self._files.remove_oldest_cache))
+
+    async def stop_builds(self) -> bool:
+        """Stop the running builds for lack of disk space, and return whether there were any."""
+        stopped = [each for each in self._running.values() if not each.cancel_called]
         for each in stopped:
             each.cancel()
         with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
             while any(each in stopped for each in self._running.values()):  # noqa: ASYNC110
                 await trio.sleep(_POLL_SECONDS)
-        return await self._prune(0)  # a queued build may have started, but eviction calls again while the disk is full
+        return bool(stopped)
 
-    async def _prune(self, keep_bytes: int) -> int:
+    async def _clean(self, prune_caches: Callable[[set[str]], int]) -> int:
         async with self._cleaning:
             building = set(self._running)
             try:
                 for namespace in await trio.to_thread.run_sync(self._files.list_workspaces) - building:
                     await self._remove_leftovers(namespace)
                 await trio.to_thread.run_sync(self._files.contexts.remove_abandoned, self._contexts)
-                return await trio.to_thread.run_sync(self._files.prune, keep_bytes, building)
+                return await trio.to_thread.run_sync(prune_caches, building)
             except (OSError, Orchestr8Error) as error:
                 get_logger().warning("failed to prune the build caches", why=str(error))
                 return 0
@@ -161,6 +175,9 @@ class BuildService:
                 if not queued.has_started:
                     await self._wait_in_queue(queued, request, task, stream)
                 task.show_build(("", ""))
+                await self._make_room()
+                for text in self._loaded.take_lost_rollbacks(namespace):
+                    await stream.send(BuildEvent(output=f"{text}\n"))
                 return await self._build_within_deadline(request, task, stream)
             finally:
                 task.show_build(None)
@@ -199,7 +216,7 @@ class BuildService:
             with trio.move_on_after(seconds):
                 with scope:
                     return await self._build(request, task, stream)
-                raise Unavailable(f"the node is running out of disk space: free some, or {LOCAL_HINT}")
+                raise Unavailable(f"the node is running out of disk space. {_SPACE_HINT}")
             raise Unavailable(f"it exceeded its deadline of {seconds} s: {LOCAL_HINT}")
         finally:
             try:
@@ -207,11 +224,14 @@ class BuildService:
                     await trio.to_thread.run_sync(self._files.remove_workspace, namespace)
             finally:
                 del self._running[namespace]
+                self._build_ended.set()
 
     async def _wait_for_pod(self, uid: str) -> PodTask:
         """Wait until the build pod is running, at which point its network and network policies are in place."""
         with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
             while True:
+                if why := self._context.rejected_pods.get(uid):
+                    raise Unavailable(f"{why.removesuffix('.')}. To see the node's problems, run `orchestr8 status`")
                 task = self._tasks.get(uid)
                 pod = task.pod if task else self._context.assignments().pods().get(uid)
                 if pod and not _is_build_pod(pod):
@@ -263,8 +283,7 @@ class BuildService:
         if code := await self._run_builder(job, stream):
             raise BadRequest(_explain_failure(code, task, job))
         result = await trio.to_thread.run_sync(self._files.store_image, job, job.disk_bytes)
-        for blob in result.blobs:
-            self._keep_blob(blob.digest)
+        self._loaded.keep(result.blobs)
         public: set[str] = set()
         for image_id in bases.values():
             public.update(await trio.to_thread.run_sync(image_layer_digests, job.node_store, image_id))
@@ -318,6 +337,7 @@ class BuildService:
         policy = "IfNotPresent" if loaded or not refresh else "Always"
         if image.startswith("localhost/") and not loaded:
             policy = "Never"
+        self._images.forget(image)  # a prune may have removed it
         is_usable = await self._images.ensure(image, policy, secrets, pod.metadata.namespace, had_it=False) == "here"
         if is_usable and (found := await self._images.find(image)):
             return found.id

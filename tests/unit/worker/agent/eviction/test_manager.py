@@ -10,12 +10,15 @@ from msgspec.structs import replace
 from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import ResourceRequirements
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.worker.agent.eviction.manager import CHECK_SECONDS
+from orchestr8.worker.agent.eviction.ranking import Candidate, worth_evicting
+from orchestr8.worker.agent.eviction.thresholds import Shortage, SignalLevel, Threshold
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.fakes.host import GIB
 from tests.support.agent.world import World, container, pod, world
@@ -218,6 +221,7 @@ async def test_unused_images_are_removed_before_the_trash_and_pods(autojump_cloc
         w.cluster.put(finished)
         w.cluster.put(pod("writer"))
         await running(w, "finished", "writer")
+        w.runtime.stats.written = {"uid-writer": 20 * GIB}
         w.cluster.delete(finished, w.clock, 0)
         await trio.sleep(ImageSettings().minimum_age_seconds + 60)
         trash = w.host.volumes.trash
@@ -236,6 +240,7 @@ async def test_the_trash_is_emptied_before_pods_are_evicted(autojump_clock: Mock
     async with world() as w:
         w.cluster.put(pod("writer"))
         await running(w, "writer")
+        w.runtime.stats.written = {"uid-writer": 20 * GIB}
         trash = w.host.volumes.trash
         for name in ("older", "newer"):
             trash.add(b"", TrashOrigin(volume=name, reason=DELETED))
@@ -259,6 +264,7 @@ async def test_space_that_another_process_frees_does_not_postpone_eviction(
     async with world() as w:
         w.cluster.put(pod("writer"))
         await running(w, "writer")
+        w.runtime.stats.written = {"uid-writer": 20 * GIB}
         monkeypatch.setattr(w.runtime.images, "disk", shrinking_disk)
         w.host.storage_available_bytes = 3 * GIB
         with trio.fail_after(2 * CHECK_SECONDS):
@@ -276,3 +282,31 @@ async def test_eviction_waits_for_an_unavailable_runtime(autojump_clock: MockClo
         assert w.cluster.phase("uid-greedy") == "Running"
         w.runtime.available = True
         await w.cluster.until(lambda: w.cluster.phase("uid-greedy") == "Failed")
+
+
+async def test_full_disk_warns_first_and_evicts_only_a_runaway_writer(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        for name in ("site", "writer"):
+            w.cluster.put(pod(name))
+        await running(w, "site", "writer")
+        w.runtime.stats.written = {"uid-site": MIB, "uid-writer": 2 * GIB}
+        w.host.storage_available_bytes = 18 * GIB
+        await w.cluster.until(lambda: w.cluster.condition("DiskFilling") == "True")
+        assert w.cluster.condition("DiskPressure") == "False"
+        w.host.storage_available_bytes = 5 * GIB
+        await trio.sleep(40)
+        assert w.cluster.phase("uid-writer") == "Running", "its eviction would not end the pressure"
+        w.host.storage_available_bytes = 0
+        await w.cluster.until(lambda: w.cluster.phase("uid-writer") == "Failed")
+        await trio.sleep(40)
+        assert w.cluster.phase("uid-site") == "Running"
+
+
+@pytest.mark.parametrize("signal", ["memory.available", "nodefs.available", "nodefs.inodesFree", "pid.available"])
+def test_proxy_is_never_evicted(signal: str) -> None:
+    lookalike = pod("proxy", containers=(replace(container(), image=HAPROXY_IMAGE),))
+    pods = (lookalike, with_metadata(lookalike, namespace="kube-system"))
+    threshold = Threshold(signal=signal, amount="10%", hard=True)
+    short = Shortage(threshold=threshold, level=SignalLevel(GIB, 0), missing=GIB // 10)
+    (found,) = worth_evicting(short, [Candidate(pod=each, used={"": GIB}) for each in pods])
+    assert found.pod == lookalike

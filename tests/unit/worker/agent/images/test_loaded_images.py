@@ -287,3 +287,15 @@ async def test_exception_fails_only_its_image_and_is_retried(autojump_clock, mon
         bug.is_fixed = True
         await w.cluster.until(lambda: state("image-bad") == [(LOADED, False)])
     assert set(unexpected_errors.take()) == {"an image load"}
+
+
+async def test_pruned_image_is_loaded_again_when_a_pod_needs_it(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        w.cluster.put(loaded())
+        await w.start_agent()
+        await w.cluster.until(lambda: any(on.state == LOADED for on in nodes.reported))
+        assert await w.runtime.images.remove(NAME)
+        w.cluster.put(pod("shop", containers=(Container(name="shop", image=NAME, image_pull_policy="Never"),)))
+        await w.cluster.until(lambda: len(w.runtime.images.loaded) == 2)
+        assert len(nodes.sent) == len(PARTS)

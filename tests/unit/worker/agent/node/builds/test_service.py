@@ -160,6 +160,25 @@ async def test_leftovers_are_removed_and_disk_pressure_stops_every_build(autojum
             await node.request(namespace, namespace, HUNG)
         await node.until(lambda: len(node.started) == 2)
         assert node.removed == [""]
-        await node.service.free_disk()
-        assert node.removed == ["", "killed"] and not node.files.list_workspaces()
+        node.world.host.storage_available_bytes = 0
         await node.until(lambda: all("out of disk space" in node.error(each) for each in node.started))
+        assert node.removed == ["", "killed"] and not node.files.list_workspaces()
+
+
+async def test_rejected_build_says_why_after_its_pod_is_gone_and_can_be_repeated(autojump_clock, building_node):
+    async with building_node() as node:
+        cluster, host = node.world.cluster, node.world.host
+        plenty, host.storage_available_bytes = host.storage_available_bytes, 0
+        await cluster.until(lambda: cluster.condition("DiskPressure") == "True")
+        cluster.put(rejected := with_metadata(pod("full"), labels={BUILD_LABEL: ""}))
+        await cluster.until(lambda: cluster.phase("uid-full") == "Failed")
+        cluster.delete(rejected, node.world.clock, 0)
+        await cluster.until(lambda: "uid-full" in cluster.finished)
+        node.events["full"] = []
+        await node._follow("full", BuildParams(pod_uid="uid-full", context=CONTEXT, dockerfile="1"))
+        assert "The node had condition: [DiskPressure]" in node.error("full")
+
+        host.storage_available_bytes = plenty
+        await cluster.until(lambda: cluster.condition("DiskFilling") != "True")
+        await node.request("again", "shop", 1)
+        assert "again" in node.started and cluster.condition("DiskPressure") == "True"
