@@ -7,7 +7,7 @@ built-in group orchestr8.io, which is why the kind has a group of its own.
 from __future__ import annotations
 
 import datetime as dt
-from typing import Any, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
@@ -23,7 +23,7 @@ REQUESTED_BY = "orchestr8.io/requested-by"  # annotation, by which admission rec
 PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
 BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollback", "Release"
-DATABASE_UPGRADE = "DatabaseUpgrade"
+DATABASE_UPGRADE, DATABASE_RESTORE = "DatabaseUpgrade", "DatabaseRestore"
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
 EARLIER_DATA = "EarlierData"  # another such reason: the user must choose whether to restore deleted data
@@ -32,6 +32,7 @@ CLAIM = "PersistentVolumeClaim"
 NODE, CLUSTER = CLUSTER_KINDS = "Node", "Cluster"  # the other kinds of a Use are in the operation's namespace
 # "spec" is any change to a workload's spec except its replicas. "stop" and "start" scale it to and from zero.
 Edit = Literal["spec", "stop", "start", "delete", "cordon"]  # a new taint counts as a cordon
+PointInTime = Annotated[dt.datetime, msgspec.Meta(tz=True)]  # messages for the user keep its offset
 
 
 class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
@@ -39,11 +40,15 @@ class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fi
 
 
 class RestoreParameters(_Parameters, frozen=True):
-    """``source`` is "latest", or the ID of a backup or trash entry. ``source_claim`` is NAMESPACE/CLAIM."""
+    """``source`` is "latest", or the ID of a backup or trash entry. ``source_claim`` is NAMESPACE/CLAIM.
+
+    With ``at``, "latest" is the data as of that time.
+    """
 
     source: str = ""
     source_claim: str = ""
     node: str = ""
+    at: PointInTime | None = None
 
 
 class MoveParameters(_Parameters, frozen=True):

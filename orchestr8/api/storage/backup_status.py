@@ -48,6 +48,20 @@ class Attempt(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_de
     unchecked: FileNotes = FileNotes()
 
 
+class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The WAL archive of a PostgreSQL volume. It changes only with a problem, a restart or a backup.
+
+    A new ``epoch`` needs a backup from after ``base_due_at``. ``ranges`` could be restored at the last backup.
+    """
+
+    epoch: str = ""
+    base_due_at: dt.datetime | None = None
+    ranges: tuple[tuple[dt.datetime, dt.datetime], ...] = ()
+    late_since: dt.datetime | None = None
+    error: str = ""
+    lost_at: dt.datetime | None = None
+
+
 class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """``failure`` is the latest attempt if it failed, and ``verified`` is the latest trial restore."""
 
@@ -55,6 +69,7 @@ class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="came
     last: CompletedBackup | None = None
     failure: Attempt | None = None
     verified: Attempt | None = None
+    archive: ArchiveStatus | None = None
 
 
 def read_backup_status(volume: PersistentVolume) -> VolumeBackupStatus:

@@ -12,6 +12,7 @@ from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, Persi
 
 TRASH_FEATURE = "VolumeTrash"  # the worker keeps deleted data and serves the streams that replace a volume
 RESTIC_FEATURE = "VolumeBackups"  # restic is installed
+WAL_FEATURE = "PointInTimeRecovery"  # the worker archives and restores WAL, and restores from snapshots
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
 NOCOW_FEATURE = "NoCowVolumes"  # they are overwritten in place, and the node reports the older ones that are not

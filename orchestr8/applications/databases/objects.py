@@ -78,6 +78,11 @@ def claim_name(name: str, engine: str, version: str) -> str:
     return f"{name}-{engine}{version if engine == POSTGRES else ''}"
 
 
+def postgres_version_of(claim: str) -> str:
+    """Return the major version in the name of a PostgreSQL claim, or ""."""
+    return match[1] if (match := re.search(rf"-{POSTGRES}([1-3][0-9])\Z", claim)) else ""
+
+
 def check_request(request: DatabaseRequest) -> None:
     """Raise Invalid with one cause for each invalid field."""
     errors = FieldErrors()

@@ -1,16 +1,91 @@
-"""The shell scripts that start PostgreSQL."""
+"""The shell scripts that start PostgreSQL. design/backups.md explains their part in archiving the WAL."""
 
 from __future__ import annotations
 
 # The owner of a database can set these for every session in it. Each use also sets search_path.
 SUPERUSER_OPTIONS = "-c role=none -c local_preload_libraries= -c standard_conforming_strings=on -c client_encoding=UTF8"
 
-# After a crash or restore, postmaster.pid names process 1, which is now this shell and would pass for a running server.
-START_POSTGRES = r"""sql() {
+# A restore leaves archived segments in /data/replay. This copies them over pg_wal, up to the last commit before the
+# chosen time, so that ordinary crash recovery ends there. It can be repeated after an interruption.
+_REPLAY = r"""dump() { TZ=UTC LC_ALL=C pg_waldump -p . "$@" 2>/tmp/waldump.log; }
+number_of() { echo $((0x$(echo "$1" | cut -c 9-16) * 256 + 0x$(echo "$1" | cut -c 17-24))); }
+bytes_of() { echo $((0x${1%/*} * 4294967296 + 0x${1#*/})); }
+replay() (
+  cd /data/replay
+  pg_waldump -V >/dev/null
+  first=$(ls 0* | head -n 1) last=$(ls 0* | tail -n 1) size=16777216
+  set -- $(dump -r Transaction "$first" "$last" | awk -v until="$(cat until)" -v lsn=none -v end=wal '
+    /^rmgr: Transaction [^,]*,[^,]*,[^,]*,[^,]*, desc: COMMIT/ && match($0, /[0-9]+-[0-9]+-[0-9]+ [0-9:.]+/) {
+      if (substr($0, RSTART, RLENGTH) > until) { end = "time"; exit }
+      match($0, "[0-9A-F]+/[0-9A-F]+, prev"); lsn = substr($0, RSTART, RLENGTH - 6)
+    }
+    END { print lsn, end }')
+  broken=$(grep -E 'error|fatal' /tmp/waldump.log | grep -Eo '[0-9A-F]+/[0-9A-F]+' | head -n 1)
+  if [ "$2" = wal ] && [ -n "$broken" ] && [ $(($(bytes_of "$broken") / size + 1)) -lt "$(number_of "$last")" ]; then
+    echo "the archived WAL is damaged after $broken: restore the database to an earlier time" >&2
+    exit 1
+  fi
+  [ "$1" != none ] || exit 0
+  next=$(dump -t $((0x${first%????????????????})) -s "$1" -n 2 | sed -n '2s|^[^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p')
+  for file in 0*; do
+    length=$(($(bytes_of "${next:-7FFFFFFF/0}") - $(number_of "$file") * size))
+    if [ $length -ge $size ]; then
+      ln -f "$file" "$PGDATA/pg_wal/$file"
+    elif [ $length -gt 0 ]; then
+      head -c $length "$file" 1<>"$PGDATA/pg_wal/$file"
+      truncate -s $size "$PGDATA/pg_wal/$file"
+    fi
+  done
+)
+if [ -e /data/replay/until ]; then
+  replay
+  sync -f /data
+  rm /data/replay/until
+  sync /data/replay
+fi
+rm -rf /data/replay
+chmod 700 "$PGDATA"
+rm -f "$PGDATA/postmaster.pid"
+"""
+
+# PostgreSQL keeps its WAL for as long as this command fails, so it drops a segment instead, and the node notices the
+# gap. The spool takes at most 4 GiB or half of the free space, and is given up if less than 64 MiB are free.
+_SPOOL = r"""[ -e /data/wal/position ] || exit 0
+free=$(df -Pm /data | awk 'NR == 2 { print $4 }') used=$(($(ls /data/wal | grep -c '^0') * 16))
+if [ "$free" -lt 64 ]; then
+  rm -f /data/wal/0*
+elif [ $used -lt "$free" ] && [ $used -lt 4096 ]; then
+  cp -p "$1" /data/wal/new && sync /data/wal/new && mv /data/wal/new "/data/wal/$2" || rm -f /data/wal/new
+fi
+exit 0
+"""
+
+# An administrator's own archiving takes precedence. A run that a crash or snapshot has cut off ends at its last write.
+_BEGIN_RUN = rf"""begin_run() {{
+  mkdir -p /data/wal && touch /data/wal/runs && {{
+    tail -n 21 /data/wal/runs
+    echo "ended $(date -r "$(ls -t "$PGDATA"/pg_wal/0* | head -n 1)" +%s)"
+    echo "started $(($(date +%s) + 1))"
+  }} >/data/wal/new && sync /data/wal/new && mv /data/wal/new /data/wal/runs && sync /data/wal
+}}
+set --
+if [ "$(postgres -C archive_mode)" = off ] && [ "$(postgres -C wal_level)" != minimal ] &&
+  command -v pg_waldump >/dev/null && begin_run; then
+  cat >/tmp/spool <<'END'
+{_SPOOL}END
+  set -- -c archive_mode=on -c 'archive_command=sh /tmp/spool %p %f'
+else
+  rm -rf /data/wal
+fi
+"""
+
+# The shell stays process 1, because PostgreSQL would take the death of an orphan for a crash. At the end, it gives the
+# node time to upload the last WAL, since the volume may be about to be replaced or deleted.
+START_POSTGRES = rf"""sql() {{
   postgres --single -c log_statement=none -c log_min_error_statement=panic "$@" >/dev/null
-}
+}}
 if [ ! -d "$PGDATA" ]; then
-  rm -rf /data/new
+  rm -rf /data/new /data/wal
   initdb -D /data/new -U postgres -E UTF8 --auth-local=trust --auth-host=scram-sha-256
   echo 'host all all all scram-sha-256' >>/data/new/pg_hba.conf
   printf '%s\n' 'create role app login createdb' 'create database app owner app' |
@@ -18,16 +93,23 @@ if [ ! -d "$PGDATA" ]; then
   mv /data/new "$PGDATA"
   sync /data/postgres/pg_hba.conf /data
 fi
-chmod 700 "$PGDATA"
-rm -f "$PGDATA/postmaster.pid"
-echo "alter role app password '$DATABASE_PASSWORD'" |
-  sql -c password_encryption=scram-sha-256 -c default_transaction_read_only=off template1
-exec postgres -h '*' -k /tmp
+{_REPLAY}{_BEGIN_RUN}echo "alter role app password '$DATABASE_PASSWORD'" |
+  sql "$@" -c password_encryption=scram-sha-256 -c default_transaction_read_only=off template1
+postgres -h '*' -k /tmp "$@" &
+server=$!
+set +e
+trap 'while kill -INT $server 2>/dev/null; do sleep 0.1; done' INT TERM
+trap 'kill -HUP $server' HUP
+while wait $server; status=$?; kill -0 $server 2>/dev/null; do :; done
+[ $status -le 128 ] || {{ wait $server; status=$?; }}
+[ ! -e /data/wal/runs ] || echo "stopped $(($(date +%s) + 1))" >>/data/wal/runs
+if [ -e /data/wal/position ] && touch /data/wal/flush; then
+  for attempt in $(seq 100); do [ -e /data/wal/flush ] && sleep 0.1; done
+fi
+exit $status
 """
 # Background workers stay off, because a subscription would consume the changes that the real server needs.
-CHECK_POSTGRES = rf"""chmod 700 "$PGDATA"
-rm -f "$PGDATA/postmaster.pid"
-echo 'local all all trust' >/tmp/hba.conf
+CHECK_POSTGRES = rf"""{_REPLAY}echo 'local all all trust' >/tmp/hba.conf
 pg_ctl start -s -w -t 86400 -o "-h '' -k /tmp -c hba_file=/tmp/hba.conf -c archive_mode=off -c max_worker_processes=0"
 PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path=' pg_dumpall -U postgres -E SQL_ASCII >/dev/null
 """

@@ -7,7 +7,7 @@ work. ``backup.list`` returns only complete backups, oldest first. Earlier relea
 from __future__ import annotations
 
 import datetime as dt
-from typing import Annotated, Generic, TypeVar
+from typing import Annotated, Generic, NamedTuple, TypeVar
 
 import msgspec
 
@@ -19,6 +19,7 @@ from orchestr8.rpc.service import MASTERS
 
 T = TypeVar("T")
 
+SEGMENT_BYTES = 16 << 20  # of PostgreSQL's WAL
 CATALOG_FILE = r"\A(config|(keys|snapshots)/[0-9a-f]{64})\Z"
 DATABASE_CHANGED = "SQLite"  # the reason in ``BackupRecord.changed`` for a database, WAL or journal
 
@@ -35,11 +36,28 @@ class Repository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"Repository({self.address!r}, {self.path!r})"
 
 
+class WalBase(msgspec.Struct, frozen=True):
+    """A snapshot of a running PostgreSQL: when that server had started, and the end of its WAL."""
+
+    run: int
+    position: int
+
+
+class WalReplay(msgspec.Struct, frozen=True):
+    """The uploads that continue a base backup up to ``position``. Commits after ``until`` are left out."""
+
+    uploads: tuple[str, ...]
+    position: int
+    until: dt.datetime | None
+
+
 class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A complete backup. ``id`` is restic's short snapshot ID.
 
     ``changed`` names the files that were rewritten during a live copy, and ``corrupt`` the databases that failed a
     trial restore. ``left_out`` names what a restore cannot bring back.
+
+    For a restore to a point in time, the leader adds a ``replay``, or describes a local snapshot of ``snapshot_of``.
     """
 
     id: str
@@ -52,6 +70,9 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     changed: FileNotes = FileNotes()
     corrupt: FileNotes = FileNotes()
     left_out: FileNotes = FileNotes()
+    base: WalBase | None = None
+    replay: WalReplay | None = None
+    snapshot_of: str = ""
 
     @property
     def has_changed_database(self) -> bool:
@@ -159,6 +180,62 @@ class RestoreConsent(msgspec.Struct, frozen=True, omit_defaults=True):
     locked: bool = False  # the mounted volume is locked, so it may be refilled
 
 
+class ServerRun(NamedTuple):
+    """The Unix seconds in which one server process wrote this data. It may have written more, unless it has stopped."""
+
+    start: int
+    end: int
+    has_stopped: bool = False
+
+
+class WalUpload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One restic snapshot, with the WAL from the segment ``first`` to the byte ``position``.
+
+    ``parent`` has the previous segments. ``replaces`` names an upload whose whole content is also in this one.
+    """
+
+    id: str = ""
+    at: dt.datetime
+    parent: str
+    first: int
+    position: int
+    runs: tuple[ServerRun, ...]
+    replaces: str = ""
+
+
+class WalUploadRequest(msgspec.Struct, frozen=True):
+    """``repository`` is that of the volume's backups. Without one, the server stops keeping WAL for the archive."""
+
+    volume: str
+    repository: Repository | None
+
+
+class WalState(msgspec.Struct, frozen=True, kw_only=True):
+    """``epoch`` changes when the archive needs a new base backup, and is empty if the server does not archive.
+
+    ``head`` is the upload that has the volume's newest WAL. While there is a backlog, ``behind_since`` is set instead.
+    """
+
+    epoch: str = ""
+    head: str = ""
+    behind_since: dt.datetime | None = None
+    has_lost_wal: bool = False
+
+
+class WalPruneRequest(ListRequest, frozen=True, kw_only=True):
+    uploads: list[str]
+
+
+def wal_repository(backups: Repository) -> Repository:
+    """The WAL has a repository of its own, so that pruning the backups never locks it."""
+    return msgspec.structs.replace(backups, path=f"wal/{backups.path.removeprefix('volumes/')}")
+
+
+def segment_of(position: int) -> int:
+    """Return the number of the segment that has the last byte before a position."""
+    return (position - 1) // SEGMENT_BYTES
+
+
 BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[BackupRecord]]("backup.create", MASTERS)
 BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
 # The keys of the result are the IDs of the deleted backups. Released workers send none.
@@ -167,3 +244,6 @@ BACKUP_VERIFY = RpcStream[VerifyRequest, None, ResticResponse[TrialReport]]("bac
 BACKUP_RESTORE = RpcStream[RestoreRequest, RestoreConsent, RestoreUpdate]("backup.restore", MASTERS)
 BACKUP_REFILL = RpcStream[RefillRequest, RestoreConsent, RestoreUpdate]("backup.refill", MASTERS)
 BACKUP_CATALOG = RpcStream[CatalogRequest, None, CatalogPage]("backup.catalog", MASTERS)
+WAL_UPLOAD = RpcStream[WalUploadRequest, None, ResticResponse[WalState]]("wal.upload", MASTERS)
+WAL_PRUNE = RpcStream[WalPruneRequest, None, ResticResponse[int]]("wal.prune", MASTERS)
+WAL_LIST = RpcStream[ListRequest, None, list[WalUpload]]("wal.list", MASTERS)  # an empty page ends the stream

@@ -23,7 +23,7 @@ from orchestr8.util.programs import ProgramTimeout
 
 RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes
 _STOP_SECONDS = 5.0
-_LINE_BYTES_MAX = 16 << 20  # the list of snapshots is a single line
+_LINE_BYTES_MAX = 32 << 20  # the list of snapshots is a single line
 # The background job kills the process group when the parent's end of a pipe closes. PR_SET_PDEATHSIG cannot do that:
 # it fires when the spawning thread exits, and trio spawns from temporary threads.
 _WRAPPER = """

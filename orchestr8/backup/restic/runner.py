@@ -24,7 +24,7 @@ import trio
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
-from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention, TrialReport
+from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention, TrialReport, WalBase
 from orchestr8.backup.restic.output import RepositoryLocked, RepositoryMissing, ResticFailed, parse_message
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
@@ -89,7 +89,7 @@ class Restic:
 
     def __init__(self, invocation: Invocation) -> None:
         self._run = functools.partial(run_restic, invocation)
-        self._private = Path(invocation.environment["TMPDIR"])
+        self.private_directory = Path(invocation.environment["TMPDIR"])
 
     async def ensure_repository(self) -> None:
         """Create the repository if it is missing. This also proves that the credentials and the password are right."""
@@ -106,6 +106,7 @@ class Restic:
         is_live_copy: bool = False,
         is_manual: bool = False,
         is_trusted: bool = False,
+        base: WalBase | None = None,
         on_progress: OnProgress = _ignore_progress,
     ) -> BackupRecord:
         """Back up the contents of a directory, creating the repository if necessary.
@@ -113,19 +114,26 @@ class Restic:
         restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``.
         """
         flags = [tag for tag, is_set in ((tags.LIVE_COPY, is_live_copy), (tags.MANUAL, is_manual)) if is_set]
+        flags += [f"{tags.BASE}={base.run}:{base.position}"] if base else []
         with _os_failures():
             async with contextlib.nullcontext(directory) if is_trusted else open_confined_view(directory) as files:
                 attempt = functools.partial(self._back_up_once, directory, files, volume_uid, flags, on_progress)
-                try:
-                    return await self._past_stale_locks(attempt)
-                except RepositoryMissing:
-                    await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
-                    return await attempt()
+                return await self._creating_repository(attempt)
+
+    async def save_snapshot(self, directory: Path, time: dt.datetime, label: str) -> str:
+        """Save our own files in one run of restic, without a receipt, and return the snapshot's ID."""
+        ids: list[str] = []
+        arguments = [*_backup_arguments(tags.FILES_HOST, time, [label]), "--force", "--quiet", "."]
+        run = functools.partial(self._run, arguments, directory=directory, timeout_seconds=_STALLED_SECONDS)
+        await self._creating_repository(lambda: run(on_line=lambda line: ids.append(parse_message(line).snapshot_id)))
+        if not any(ids):
+            raise ResticFailed("restic backup saved no snapshot")
+        return max(ids)
 
     async def list_backups(self) -> list[BackupRecord]:
         """Return the complete backups, oldest first. A missing repository has none."""
         try:
-            return [each.to_record() for each in complete_backups(await self._snapshots())]
+            return [each.to_record() for each in complete_backups(await self.list_snapshots())]
         except RepositoryMissing:
             return []
 
@@ -163,7 +171,7 @@ class Restic:
         return left_out + snapshot.files(tags.LEFT_OUT)
 
     async def restore_files(self, backup_id: str, names: Sequence[str], directory: Path) -> None:
-        """Restore these top-level files, if the backup has them. restic is confined to the directory's parent."""
+        """Restore these top-level files, or all if none is named. restic is confined to the directory's parent."""
         with _os_failures():
             options = ["--no-lock", "--exclude-xattr", "*", *(f"--include=/{name}" for name in names)]
             async with open_confined_view(directory.parent, writable=True) as view:
@@ -188,7 +196,7 @@ class Restic:
 
     async def record_trial(self, backup_id: str, report: TrialReport) -> None:
         """Store the verdict on a backup's databases with it, for listings and retention."""
-        backups = complete_backups(await self._snapshots())
+        backups = complete_backups(await self.list_snapshots())
         backup = _choose(backups, backup_id)
         # A backup without databases also gets a verdict if an older one has one, which retention can then let go.
         is_relevant = report.sound_count or any(tags.SOUND in each.tags for each in backups)
@@ -199,17 +207,22 @@ class Restic:
 
     async def prune(self, volume_uid: str, keep: Retention) -> list[BackupRecord]:
         """Forget and return the expired backups of one volume, and free their space and that of interrupted runs."""
-        snapshots = await self._snapshots(must_be_complete=True)
+        snapshots = await self.list_snapshots(must_be_complete=True)
         await self._forget(expired := expired_snapshots(snapshots, volume_uid, keep))
         forgotten = {each.id for each in expired[:_FORGET_MAX]}
         return [each.to_record() for each in tags.complete_backups(snapshots) if each.id in forgotten]
 
     async def prune_except(self, volume_uids: Collection[str], cutoff: dt.datetime) -> None:
         """Forget everything from before ``cutoff``, except the newest backup of each of these volumes."""
-        await self._forget(tags.unlisted_snapshots(await self._snapshots(must_be_complete=True), volume_uids, cutoff))
+        await self._forget(
+            tags.unlisted_snapshots(await self.list_snapshots(must_be_complete=True), volume_uids, cutoff)
+        )
 
     async def _forget(self, expired: Sequence[Snapshot]) -> None:
-        arguments = ["forget", "--prune", *(each.id for each in expired[:_FORGET_MAX])] if expired else ["prune"]
+        await self.forget([each.id for each in expired])
+
+    async def forget(self, ids: Sequence[str]) -> None:
+        arguments = ["forget", "--prune", *ids[:_FORGET_MAX]] if ids else ["prune"]
         await self._past_stale_locks(functools.partial(self._run, arguments))
 
     async def check(self, *, read_data: bool = False, with_cache: bool = False) -> None:
@@ -224,7 +237,7 @@ class Restic:
         flags: Sequence[str],
         on_progress: OnProgress,
     ) -> BackupRecord:
-        earlier, now = complete_backups(await self._snapshots()), dt.datetime.now(dt.UTC)
+        earlier, now = complete_backups(await self.list_snapshots()), dt.datetime.now(dt.UTC)
         root = await trio.Path(directory).stat()
         shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
         labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
@@ -237,7 +250,7 @@ class Restic:
         )
         labels += _survey_labels(survey)
         if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
-            source, labels = self._private / tags.EMPTY, [*labels, tags.EMPTY]
+            source, labels = self.private_directory / tags.EMPTY, [*labels, tags.EMPTY]
             source.mkdir(exist_ok=True)
             (source / ".orchestr8-empty-volume").touch()
         snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
@@ -326,9 +339,9 @@ class Restic:
             raise ResticFailed("the restored files differ from the backup: check this node's disk")
 
     async def _find(self, backup_id: str) -> Snapshot:
-        return _choose(complete_backups(await self._snapshots()), backup_id)
+        return _choose(complete_backups(await self.list_snapshots()), backup_id)
 
-    async def _snapshots(self, *, must_be_complete: bool = False) -> list[Snapshot]:
+    async def list_snapshots(self, *, must_be_complete: bool = False) -> list[Snapshot]:
         printed = _Printed()
         arguments = ["snapshots", "--no-lock"]
         diagnostics = await self._run(arguments, on_line=printed.add, timeout_seconds=_QUICK_SECONDS)
@@ -342,6 +355,13 @@ class Restic:
         printed = _Printed()
         await self._run([*arguments, "--no-lock"], on_line=printed.add, timeout_seconds=_QUICK_SECONDS)
         return printed
+
+    async def _creating_repository(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        try:
+            return await self._past_stale_locks(attempt)
+        except RepositoryMissing:
+            await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+            return await attempt()
 
     async def _past_stale_locks(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call ``attempt``, and call it again after removing the locks of dead processes if it was locked out."""
@@ -366,7 +386,7 @@ class Restic:
 class _Printed:
     """The standard output of a command, up to a limit."""
 
-    _BYTES_MAX = 16 << 20
+    _BYTES_MAX = 32 << 20  # a week of WAL uploads
 
     def __init__(self) -> None:
         self.text = bytearray()

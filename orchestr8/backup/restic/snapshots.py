@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator, Sequence
 import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.backup.restic.messages import BackupRecord, Retention
+from orchestr8.backup.restic.messages import BackupRecord, Retention, WalBase
 from orchestr8.util.digits import is_whole_number
 
 FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
@@ -28,6 +28,7 @@ ORDER = "order"  # its value replaces the time for sorting, if an earlier backup
 ATTRIBUTES = "attributes"  # some files have extended attributes or ACLs
 SOUND = "sound"  # a trial restore found every database intact
 CHANGED, CORRUPT, LEFT_OUT = "changed", "corrupt", "left-out"  # tags whose value is a FileNotes
+BASE = "base"  # its value is RUN:POSITION of a WalBase
 SHORT_ID_CHARS = 8
 _EXAMPLES_STORED = 5  # every listing reads all tags
 _PERIODS = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m", "yearly": "%Y"}
@@ -65,6 +66,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             return FileNotes()
 
     def to_record(self) -> BackupRecord:
+        run, _, position = self.tag(BASE).partition(":")
         return BackupRecord(
             id=self.id[:SHORT_ID_CHARS],
             at=self.time.astimezone(dt.UTC).replace(microsecond=0),
@@ -76,6 +78,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             changed=self.files(CHANGED),
             corrupt=self.files(CORRUPT),
             left_out=self.files(LEFT_OUT),
+            base=WalBase(int(run), int(position)) if is_whole_number(run) and is_whole_number(position) else None,
         )
 
 

@@ -13,6 +13,7 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
@@ -22,6 +23,7 @@ _EXAMPLES = """\b
 Examples:
   orchestr8 clone shop shop-test --host test.example.org --ttl 3d
   orchestr8 clone shop drill --from-backup --ttl 1h
+  orchestr8 clone shop yesterday --at '2027-03-01 18:00'
   orchestr8 clone shop shop-test --ttl 7d    # keep the copy longer
   orchestr8 clone --list
 """
@@ -33,6 +35,7 @@ Examples:
 @click.option("--host", metavar="HOST", help="Host name of the copy; without one, it has no Ingress.")
 @click.option("--ttl", metavar="TIME", help="Delete the copy after this time, such as 3d; default: never.")
 @click.option("--from-backup", is_flag=True, help="Use each claim's latest backup instead of its present data.")
+@click.option("--at", metavar="TIME", help=f"Use the data as of then. {AT_HELP}")
 @click.option("--timeout", default="2m", show_default=True, metavar="TIME", help="How long to wait for pods, or 0.")
 @click.option("--list", "is_list", is_flag=True, help="List the copies and when they expire.")
 @with_cluster
@@ -64,6 +67,9 @@ def _create(cluster: Cluster, source: str, copy: str, options: dict[str, Any]) -
         "fromBackup": options["from_backup"],
         "waitSeconds": wait_seconds,
     }
+    if options["at"] is not None:
+        request["at"] = parse_time(options["at"], cluster.clock.now()).isoformat()
+        echo(f"--at {options['at']} means {format_time(request['at'])}", err=True)
     result = run_with_progress(cluster, f"{_CLONES_PATH}/{quote(source, safe='')}", request, "")
     expiry = f"expires at {_time(result['expiresAt'])}" if result["expiresAt"] else "does not expire"
     if not result["isNew"]:

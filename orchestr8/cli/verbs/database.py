@@ -18,6 +18,7 @@ from orchestr8.applications.databases.objects import (
     DatabaseRequest,
 )
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.databases import backups
 from orchestr8.cli.databases.creation import create_database
 from orchestr8.cli.databases.lookup import DATABASES_PATH, check_name, find_database, workloads_using
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
@@ -110,8 +111,13 @@ def list_(cluster: Cluster, all_namespaces: bool) -> None:
         )
         return
     first = 0 if all_namespaces else 1
-    columns = ("namespace", "name", "engine", "status", "claim", "image")
-    output.TextTable(columns[first:]).show(row[first:] for row in rows)
+    columns = ("namespace", "name", "engine", "status", "claim", "image", "restorable")
+    times = {each: backups.restorable_times(cluster, each) for each in sorted({row[0] for row in rows})}
+    output.TextTable(columns[first:]).show((*row[first:], times[row[0]].get(row[4], "no WAL archive")) for row in rows)
+
+
+database.add_command(backups.list_backups, "list-backups")
+database.add_command(backups.restore)
 
 
 @database.command(

@@ -36,7 +36,7 @@ from orchestr8.master.clones.record import NamespaceCopy
 from orchestr8.master.clones.removal import delete_copy
 from orchestr8.master.clones.request import CLONE, check_may_clone, check_nodes
 from orchestr8.master.clones.session import CloneSession
-from orchestr8.master.clones.volumes import check_volumes, copy_volumes
+from orchestr8.master.clones.volumes import check_volumes, copy_volumes, with_earlier_versions
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
@@ -69,6 +69,8 @@ async def perform_clone(run: OperationRun) -> None:
     if session.parameters.from_backup and not run.is_committed:
         await _wait_for_first_backups(session)
     documents, options = await session.read_source(), _options(session)
+    if session.parameters.at:
+        documents = await with_earlier_versions(session, documents, session.parameters.at)
     plan = clone.plan_clone(documents, options)
     check_copy_hosts(session.view, session.source, session.parameters, plan.hosts)
     claims = [each for each in plan.objects if each["kind"] == CLAIM]
@@ -189,6 +191,7 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
         host=parameters.host,
         hosts=hosts,
         from_backup=parameters.from_backup,
+        at=parameters.at or None,
         preview=parameters.preview,
     )
     await propose_steps(deps, lambda view: record.write_step(view, copy, deps.names.uid()))

@@ -37,6 +37,7 @@ class NamespaceCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     host: str = ""
     hosts: dict[str, str] = {}  # by production's host name
     from_backup: bool = False
+    at: dt.datetime | None = None
     is_complete: bool = False
     expires_at: dt.datetime | None = None
     preview: PreviewOf | None = None

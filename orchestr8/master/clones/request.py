@@ -8,6 +8,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.operation import PointInTime
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
@@ -30,6 +31,7 @@ class NamespaceCloneRequest(msgspec.Struct, frozen=True, kw_only=True, rename="c
     host: str = ""
     ttl_seconds: Annotated[int, msgspec.Meta(ge=0, le=10 * _YEAR_SECONDS)] | None = None
     from_backup: bool = False
+    at: PointInTime | msgspec.UnsetType = msgspec.UNSET  # a leader of an earlier release rejects the field
     wait_seconds: Annotated[float, msgspec.Meta(ge=0, le=86_400)] = 120.0
 
 

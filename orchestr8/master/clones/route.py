@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 
+import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
@@ -71,7 +72,7 @@ async def _clone(deps: FeatureDeps, call: Call, source: str, request: NamespaceC
         raise BadRequest("namespaces that start with kube- belong to the cluster, and cannot take part in a clone")
     if request.host and (problem := host_problem(request.host)):
         raise BadRequest(f"host {request.host[:80]!r}: {problem}")
-    request = replace(request, host=normalize_host(request.host))
+    request = replace(request, host=normalize_host(request.host), from_backup=request.from_backup or bool(request.at))
     check_may_clone(deps.store.view(), call.identity, source, request.copy)
     copy = record.find_copy(deps.store.view(), request.copy)
     if copy is not None and copy.is_complete and copy.source == source:
@@ -84,7 +85,11 @@ async def _repeat(deps: FeatureDeps, copy: record.NamespaceCopy, request: Namesp
     """Change only the TTL of an existing copy, and return when it expires."""
     if copy.preview is not None:
         raise Conflict(f"namespace {copy.name} is the preview of a branch, and is deleted with that branch")
-    if request.host not in ("", copy.host) or request.from_backup > copy.from_backup:
+    if (
+        request.host not in ("", copy.host)
+        or request.from_backup > copy.from_backup
+        or request.at not in (msgspec.UNSET, copy.at)
+    ):
         raise Conflict(
             f"{copy.name} is already a copy of {copy.source} with other options. To start again, first run: "
             f"orchestr8 delete namespace {copy.name}"

@@ -20,6 +20,7 @@ class CloneSession:
     def __init__(self, run: OperationRun) -> None:
         self.run, self.deps, self.parameters = run, run.deps, run.parameters(CloneParameters)
         self.source, self.copy = run.operation.namespace, self.parameters.copy
+        self.present_claims: dict[str, str] = {}  # for the claims of databases that had another major version
         self._client = ObjectClient.acting_as(run.deps, run.requester, owner_uid=run.operation.obj.metadata.uid)
 
     @property

@@ -6,6 +6,7 @@ claim names that volume from the start, and therefore cannot bind to any other.
 
 from __future__ import annotations
 
+import datetime as dt
 import uuid
 from collections.abc import Sequence
 
@@ -16,7 +17,7 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.operation import NOTE, RESTORE, SUCCEEDED, WARNING, Operation, RestoreParameters
+from orchestr8.api.operation import CLAIM, NOTE, RESTORE, SUCCEEDED, WARNING, Operation, RestoreParameters
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
@@ -25,6 +26,8 @@ from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.applications.clone import SKIP, is_skipped
+from orchestr8.applications.databases.objects import Database
+from orchestr8.applications.databases.upgrade import serving
 from orchestr8.applications.objects import Document
 from orchestr8.errors import Unavailable
 from orchestr8.master.access.operation_requests import operations_in
@@ -37,6 +40,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage.provisioning.bindings import bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import choose_node, placed_on, provision_local_volume
+from orchestr8.master.storage.recovery.history import database_claims, database_on, read_history
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM, is_settled, volume_of_claim
 from orchestr8.master.storage.transfer.sources import LATEST
 from orchestr8.master.volume_rules import matching as rules
@@ -47,6 +51,21 @@ _BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"  # so that an export omi
 _FAILING_SECONDS = 60.0
 
 
+async def with_earlier_versions(session: CloneSession, documents: list[Document], at: dt.datetime) -> list[Document]:
+    """Give each database the claim and major version that it had. Raises if it cannot be restored to that time."""
+    found = {(each["kind"], each["metadata"]["name"]): each for each in documents}
+    for deployment in (each for each in documents if each["kind"] == "Deployment"):
+        if not (database := Database.of(deployment)) or not (claim := found.get((CLAIM, database.claim))):
+            continue
+        history = await read_history(session.deps, session.run.requester, session.source, database_claims(database))
+        if not is_skipped(claim) and (name := history.choose(at).claim) != database.claim:
+            earlier = database_on(session.view, session.source, database, name)
+            found["Deployment", database.name] = serving(deployment, earlier)
+            found[CLAIM, name] = found.pop((CLAIM, database.claim)) | {"metadata": claim["metadata"] | {"name": name}}
+            session.present_claims[name] = database.claim
+    return list(found.values())
+
+
 def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
     """Raise OperationFailed or Unavailable unless the data of every claim can be copied."""
     for claim in claims:
@@ -54,7 +73,7 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
             continue
         name = claim["metadata"]["name"]
         if session.parameters.from_backup:
-            if read_target(session.view) is None:
+            if read_target(session.view) is None and not session.parameters.at:
                 raise OperationFailed("the cluster has no backup target", "omit --from-backup")
         elif not storage.is_locally_provisioned(volume):
             raise OperationFailed(
@@ -89,7 +108,8 @@ async def copy_volumes(session: CloneSession, claims: Sequence[Document]) -> Non
 
 def _original(session: CloneSession, claim: Document) -> PersistentVolume | None:
     """Return production's volume, or None if the copy starts empty."""
-    volume = volume_of_claim(session.view, session.source, claim["metadata"]["name"])
+    name = claim["metadata"]["name"]
+    volume = volume_of_claim(session.view, session.source, session.present_claims.get(name, name))
     if isinstance(volume, str) or is_skipped(claim):
         return None
     is_unused = storage.is_locally_provisioned(volume) and storage.DIRECTORY_CREATED not in volume.metadata.annotations
@@ -174,6 +194,8 @@ def _warnings(session: CloneSession, claim: str, reason: str) -> list[Event]:
 async def _restore(session: CloneSession, name: str) -> None:
     """Run an ordinary Restore in the copy, which checks the requester's access to the backups and only reads them."""
 
+    at = session.parameters.at or None
+
     def find(view: View) -> Operation | None:
         operations = (each for each in operations_in(view, session.copy) if not each.is_automatic)
         return next((each for each in operations if (each.spec.type, each.spec.target) == (RESTORE, name)), None)
@@ -181,7 +203,7 @@ async def _restore(session: CloneSession, name: str) -> None:
     def start(view: View) -> TransactionStep | None:
         if find(view) is not None:
             return None
-        spec = operation_spec(RESTORE, name, RestoreParameters(LATEST, f"{session.source}/{name}"))
+        spec = operation_spec(RESTORE, name, RestoreParameters(LATEST, f"{session.source}/{name}", at=at))
         new = new_operation(session.deps, view, session.run.requester, session.copy, spec).obj
         return TransactionStep((unchanged(new),), (put(new),))
 
@@ -192,5 +214,9 @@ async def _restore(session: CloneSession, name: str) -> None:
     if operation is None or operation.status.phase != SUCCEEDED:
         cause = operation.status.message if operation is not None else "its operation was deleted"
         hint = f"orchestr8 volume backup {name} -n {session.source}  # then clone again; or omit --from-backup"
-        raise OperationFailed(f"cannot restore claim {name}: {cause}", hint)
+        raise OperationFailed(f"cannot restore claim {name}: {cause}", "" if at else hint)
+    if at:
+        restored = dt.datetime.fromisoformat(operation.status.result["at"]).astimezone(at.tzinfo)
+        session.run.print(NOTE, f"Restored {name} as of {restored:%F %T%z}: {operation.status.result['note']}")
+        return
     session.run.print(NOTE, f"Restored {name} from its backup of {operation.status.result['at']}")

@@ -1,11 +1,15 @@
 """Serve /orchestr8/v1/databases. Every write is an API request with the caller's permissions.
 
-GET  databases/NS                                   {engines, hasBackupTarget}
+GET  databases/NS                                   {engines, hasBackupTarget, archives}
 POST databases/NS[?dryRun=All]   DatabaseRequest    start its release, for clients of version 0.2: {steps}
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
+GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
+POST databases/NS/NAME/restore-plan, .../restore    plan a DatabaseRestoreRequest; start it for another major version
 """
 
 from __future__ import annotations
+
+from functools import partial
 
 import msgspec
 import trio
@@ -13,20 +17,26 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
+from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases import objects
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
+from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Response, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.databases.restore import DatabaseRestoreRequest, plan_restore
 from orchestr8.master.databases.upgrade import UpgradeParameters
+from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
+from orchestr8.master.storage.health.backups import claimed_volumes
+from orchestr8.master.storage.recovery.history import database_claims, read_history
 from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.volume_backups import status_in
 
 _NEWEST_VERSION = 99
 
@@ -36,7 +46,13 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
         case "GET", [namespace]:
             call.require(Attributes("list", "apps", "deployments", namespace=namespace))
             engines = {name: {"title": each.title, "version": each.version} for name, each in ENGINES.items()}
-            return json_response({"engines": engines, "hasBackupTarget": read_target(deps.store.view()) is not None})
+            target = read_target(view := deps.store.view())
+            archives = {
+                each.claim: replace(archive, error="")  # the error may name the target
+                for each in claimed_volumes(view).values()
+                if target and each.namespace == namespace and (archive := status_in(target, each.volume).archive)
+            }
+            return json_response({"engines": engines, "hasBackupTarget": target is not None, "archives": archives})
         case "POST", [namespace]:
             call.require(Attributes("create", "apps", "deployments", namespace=namespace))
             return await _create(deps, call, replace(call.request.json(objects.DatabaseRequest), namespace=namespace))
@@ -44,7 +60,40 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()
             return _upgrade(deps, call, namespace, name, call.request.json(UpgradeParameters))
+        case ("GET", [namespace, name, "backups"]) | ("POST", [namespace, name, "restore-plan" | "restore"]):
+            explanation = (
+                f"a database's backups need the role admin in namespace {namespace}, or `create` on operations"
+            )
+            call.require(operation_permission("create", namespace), explanation)
+            await deps.store.read_barrier()
+            return _answer_backups(deps, call, namespace, _find(deps, namespace, name))
     raise NotFound(NO_SUCH_RESOURCE)
+
+
+def _find(deps: ApiDeps, namespace: str, name: str) -> objects.Database:
+    deployment = deps.store.view().get(Deployment, namespace, name)
+    if deployment is None or (database := objects.Database.of(codec.to_builtins(deployment))) is None:
+        raise NotFound(f"there is no database {name} in namespace {namespace}")
+    return database
+
+
+def _answer_backups(deps: ApiDeps, call: Call, namespace: str, database: objects.Database) -> AnyResponse:
+    async def list_backups(_progress: object) -> Document:
+        history = await read_history(deps, call.identity, namespace, database_claims(database))
+        points = (each for each in history.points() if not each.backup.snapshot_of)
+        backups = [msgspec.to_builtins(each.backup) | {"claim": each.claim} for each in points]
+        return {"backups": backups, "ranges": history.ranges()}
+
+    if call.request.method == "GET":
+        return call.stream(progress_response(list_backups), None)
+    request = call.request.json(DatabaseRestoreRequest)
+    if call.rest[-1] == "restore-plan":
+        plan = partial(plan_restore, deps, call.identity, namespace, database, request)
+        return call.stream(progress_response(lambda _: plan()), None)
+    if not request.image or syntax.word(request.image):
+        raise BadRequest("the image must be a name without spaces")
+    spec = operation_spec(DATABASE_RESTORE, f"deployment/{database.name}", request)
+    return start_operation(deps, call, namespace, spec)
 
 
 async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -> AnyResponse:
@@ -85,10 +134,7 @@ def _upgrade(deps: ApiDeps, call: Call, namespace: str, name: str, parameters: U
         """The claim differs if the running upgrade has switched already."""
         return replace(other, parameters=other.parameters | {"claim": spec.parameters["claim"]}) == spec
 
-    deployment = deps.store.view().get(Deployment, namespace, name)
-    database = objects.Database.of(codec.to_builtins(deployment)) if deployment is not None else None
-    if database is None:
-        raise NotFound(f"there is no database {name} in namespace {namespace}")
+    database = _find(deps, namespace, name)
     if database.engine_name != POSTGRES:
         raise BadRequest(
             f"only PostgreSQL needs this command. Back up {name}, read {database.engine.title}'s upgrade notes, and "

@@ -90,7 +90,7 @@ def _definition() -> CustomResourceDefinition:
         "target": field("string", "The name of a claim, or for a rollback a workload such as deployment/app."),
         "parameters": field(
             "object",
-            "For Restore: source, sourceClaim and node. For Move: node, storageClass and stopPods. For Rollback: "
+            "For Restore: source, sourceClaim, at and node. For Move: node, storageClass and stopPods. For Rollback: "
             "revision or point.",
             **is_open,
         ),

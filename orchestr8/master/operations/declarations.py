@@ -114,6 +114,13 @@ def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:
     yield from _nodes_of(pods_of(view, operation.obj))
 
 
+def declare_database_restore(view: View, operation: Operation) -> Iterator[Use]:
+    scope = _Scope(view, operation)
+    yield from scope.workloads(scope.target(), CHANGES, "spec", "stop", "start", "delete")
+    claims = {name for each in scope.target() for name in _claims_of(each)}
+    yield from scope.replaced_claims({*claims, str(operation.spec.parameters.get("claim"))})
+
+
 def declare_clone(view: View, operation: Operation) -> Iterator[Use]:
     """A clone needs its source only until it has read it. Its restores are operations of their own, in the copy."""
     scope, status = _Scope(view, operation), operation.status

@@ -13,6 +13,7 @@ import trio
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.operation import (
+    DATABASE_RESTORE,
     DATABASE_UPGRADE,
     FAILED,
     MOVE,
@@ -243,6 +244,8 @@ def _affected_pods(view: View, operation: Operation) -> list[Pod]:
     if spec.type == ROLLBACK:  # of every volume in the namespace that has snapshots
         target = spec.target.replace("/", f" {operation.namespace}/")
         return [pod for pod in pods if claims_of(pod) or top_owner(view, pod) == target]
+    if spec.type == DATABASE_RESTORE:
+        return [pod for pod in pods if top_owner(view, pod) == spec.target.replace("/", f" {operation.namespace}/")]
     return [pod for pod in pods if uses_claim(pod, _claim_of(spec))]
 
 

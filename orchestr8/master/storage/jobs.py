@@ -9,6 +9,7 @@ from orchestr8.master.operations.runner import JobSource
 from orchestr8.master.storage.access.lock_steps import release_all_step
 from orchestr8.master.storage.backups.jobs import backup_jobs, perform_backup
 from orchestr8.master.storage.provisioning.nas import nfs_jobs
+from orchestr8.master.storage.recovery.archiver import archive_jobs
 from orchestr8.master.storage.rollback.runner import orphaned_lock_jobs, perform_rollback, undo_rollback
 from orchestr8.master.storage.snapshots.jobs import snapshot_jobs
 from orchestr8.master.storage.snapshots.objects import CONTENT_KIND, SNAPSHOT_KIND
@@ -31,6 +32,7 @@ STORAGE_OPERATIONS = {
 }
 STORAGE_JOBS = (
     JobSource("a volume backup", backup_jobs, subjects=(_VOLUME,)),
+    JobSource("a WAL archive", archive_jobs, (_VOLUME,), subjects=(_VOLUME,)),
     JobSource("a volume operation", snapshot_jobs, _VOLUMES_AND_SNAPSHOTS, subjects=_VOLUMES_AND_SNAPSHOTS),
     JobSource("the provisioning of an NFS volume", nfs_jobs, (_VOLUME,)),
     JobSource("a restore from the trash", undelete_jobs, _VOLUMES_AND_CLAIMS, subjects=_VOLUMES_AND_CLAIMS),

@@ -83,6 +83,9 @@ def next_backup_at(
 ) -> dt.datetime:
     """Return the first scheduled time after the last backup, so that any number of missed runs is made up once."""
     last, schedule = status_in(target, volume).last, read_schedule(claim.metadata.annotations)
+    base_due_at = archive.base_due_at if (archive := status_in(target, volume).archive) else None
+    if last is not None and base_due_at is not None and last.at < base_due_at <= now:
+        return base_due_at
     since = past_time(last.at if last else volume.metadata.creation_timestamp or target.since, now)
     due = schedule.after(since, dt.UTC) if schedule else None
     if last is None and schedule and _has_ready_pod(view, claim):

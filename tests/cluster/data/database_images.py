@@ -23,7 +23,10 @@ Files = dict[str, tuple[bytes, int]]
 
 _ROOT = Path(__file__).parents[3]
 _REGISTRY = container("")["image"].partition("/")[0]
-_POSTGRES_PROGRAMS = ("postgres", "initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_isready")
+_POSTGRES_PROGRAMS = (
+    *("postgres", "initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_isready"),
+    *("pg_waldump", "pgbench"),
+)
 _POSTGRES_MODULES = ("plpgsql.so", "dict_snowball.so", "citext.so", "utf8_and_iso8859_1.so")
 _MARIADB_PROGRAMS = (
     "mariadb",

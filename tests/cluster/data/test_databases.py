@@ -102,6 +102,12 @@ def test_data_is_backed_up_and_gets_the_current_password(
         assert f"--version {database_images.OLD_POSTGRES} --deleted-data" in here.run(*create[:4], check=False)
         here.run(*create, "--deleted-data=restore")
     else:  # the same effect, at less cost
+        snapshot = {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "s"}}
+        path = f"/apis/{snapshot['apiVersion']}/namespaces/{space.name}/volumesnapshots"
+        cluster.api.request("POST", path, snapshot | {"spec": {"source": {"persistentVolumeClaimName": dialect.claim}}})
+        restore = ("database", "restore", "db", "--at=1s ago")
+        until("it is chosen", lambda: here.run(*restore, check=False), holds=lambda it: "snapshot" in it, seconds=90)
+        assert "snapshot" in here.run(*restore, "--yes")
         space.patch("Secret", "db", {"stringData": {"DATABASE_PASSWORD": "changed"}})
         space.delete("Pod", space.objects("Pod")[0]["metadata"]["name"])
     assert here.shell(*dialect.read) == "kept" and password() != first

@@ -190,7 +190,7 @@ class SimStorage:
         return {line for data in entries for line in data.decode().splitlines()}
 
     async def _list_on_master(
-        self, view: object, sessions: object, repository: Repository, work: Path
+        self, view: object, sessions: object, repository: Repository, work: Path, read: object
     ) -> list[BackupRecord]:
         await trio.lowlevel.checkpoint()
         return [record for record, _ in self.backups.get(repository.path, ())]

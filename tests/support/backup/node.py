@@ -57,25 +57,25 @@ class BackupNode:
 
     async def back_up(self) -> BackupRecord:
         request = BackupRequest(repository=self.repository, name=VOLUME, volume_uid="uid")
-        return msgspec.convert(await self._call("backup.create", request), BackupRecord)
+        return msgspec.convert(await self.call("backup.create", request), BackupRecord)
 
     async def backups(self) -> list[BackupRecord]:
-        listed = await self._call("backup.list", ListRequest(repository=self.repository))
+        listed = await self.call("backup.list", ListRequest(repository=self.repository))
         return msgspec.convert(listed, list[BackupRecord])
 
     async def prune(self, *, last: int) -> None:
         keep = Retention(last=last, daily=0, weekly=0, monthly=0)
-        await self._call("backup.prune", PruneRequest(repository=self.repository, volume_uid="uid", keep=keep))
+        await self.call("backup.prune", PruneRequest(repository=self.repository, volume_uid="uid", keep=keep))
 
     async def verify(self, backup: BackupRecord, **options: bool) -> TrialReport:
         request = VerifyRequest(repository=self.repository, backup=backup, **options)
-        return msgspec.convert(await self._call("backup.verify", request), TrialReport)
+        return msgspec.convert(await self.call("backup.verify", request), TrialReport)
 
     async def restore(self, backup: BackupRecord, **options: Any) -> FileNotes:
         request = RestoreRequest(name=VOLUME, repository=self.repository, backup=backup, **options)
-        return msgspec.convert(await self._call("backup.restore", request, "leftOut"), FileNotes)
+        return msgspec.convert(await self.call("backup.restore", request, "leftOut"), FileNotes)
 
-    async def _call(self, method: str, request: msgspec.Struct, field: str = "result") -> Any:
+    async def call(self, method: str, request: msgspec.Struct, field: str = "result") -> Any:
         stream = _Stream()
         await self._service.streams[method](None, msgspec.to_builtins(request), stream)
         return stream.last[field]

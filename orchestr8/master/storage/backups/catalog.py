@@ -6,7 +6,9 @@ Without such a node, this master reads the repository.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 import trio
@@ -17,7 +19,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address, volume_repository
 from orchestr8.backup.restic.output import ResticFailed
-from orchestr8.backup.restic.runner import open_restic
+from orchestr8.backup.restic.runner import Restic, open_restic
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.storage.access.serving_nodes import holds_volume, node_serving
@@ -27,6 +29,7 @@ from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.view import View
 from orchestr8.util.trees import temporary_directory
 
+T = TypeVar("T")
 _NODES_TO_TRY = 3  # a node that has just died still looks ready
 _CATALOG_FILES_MAX, _CATALOG_BYTES_MAX = 50_000, 64 << 20
 _GET_RESTIC = "upgrade orchestr8, or install restic if orchestr8 was installed with pip"
@@ -45,10 +48,17 @@ async def list_backups(
             return await read_repository(sessions, node.metadata.name, repository)
         except Orchestr8Error as error:
             get_logger().warning("a node cannot list its backups", node=node.metadata.name, why=error.message)
+    return await read_on_master(view, sessions, repository, Restic.list_backups)
+
+
+async def read_on_master(
+    view: View, sessions: StreamOpener, repository: restic_rpc.Repository, read: Callable[[Restic], Awaitable[T]]
+) -> T:
+    """Call a function that only lists the repository's snapshots."""
     async with _LOCAL_READS:
         try:
             with temporary_directory("orchestr8-catalog-") as directory:
-                return await _read_on_master(view, sessions, repository, directory)
+                return await _read_on_master(view, sessions, repository, directory, read)
         except OSError as error:
             raise Unavailable(f"this master cannot list the backups: {error}") from error
 
@@ -66,13 +76,17 @@ def check_has_restic(node: Node) -> None:
 
 
 async def _read_on_master(
-    view: View, sessions: StreamOpener, repository: restic_rpc.Repository, work: Path
-) -> list[restic_rpc.BackupRecord]:
+    view: View,
+    sessions: StreamOpener,
+    repository: restic_rpc.Repository,
+    work: Path,
+    read: Callable[[Restic], Awaitable[T]],
+) -> T:
     """In a directory target, only root can read what workers wrote. Any node can then send the encrypted files."""
     target = parse_address(repository.address)
     try:
         async with open_restic(repository, work) as restic:
-            return await restic.list_backups()
+            return await read(restic)
     except ResticFailed as error:
         if target.scheme != "file":
             raise ResticFailed(f"this master cannot list the backups: {error.message}") from error
@@ -86,7 +100,7 @@ async def _read_on_master(
             problems.append(f"node {node}: {error}")
             continue
         async with open_restic(msgspec.structs.replace(repository, address=copy.as_uri()), work) as restic:
-            return await restic.list_backups()
+            return await read(restic)
     raise Unavailable(
         f"this master cannot list the backups, and no node can send it their files ({'; '.join(problems)}): check that "
         f"a ready worker of this version has {target.path}"

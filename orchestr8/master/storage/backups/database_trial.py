@@ -35,6 +35,7 @@ from orchestr8.master.operations.requested import is_transient
 from orchestr8.master.storage import scratch
 from orchestr8.master.storage.backups.hook import BACKUP_USER
 from orchestr8.master.storage.backups.runner import ServerTrial
+from orchestr8.master.storage.recovery.history import read_archive
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore
 from orchestr8.util.names import is_generated_for
@@ -42,6 +43,10 @@ from orchestr8.util.names import is_generated_for
 _IDENTITY = Identity(BACKUP_USER, ("system:masters",))  # quotas and Pod Security still apply
 _RUN_SECONDS, _POLL_SECONDS = 3_600, 0.5
 _Scratch = TypeVar("_Scratch", Pod, PersistentVolumeClaim)
+
+
+class _UnreadableArchive(BadRequest):
+    """The node has just read the backup itself, so this fails the trial instead of leaving the database unchecked."""
 
 
 async def try_server(
@@ -58,8 +63,12 @@ async def try_server(
     trial = _Trial(deps, claim, progress)
     try:
         await trial.clean_up()  # after a change of leader
-        await trial.restore(node, source)
+        archive = await read_archive(deps, namespace, database.claim, [source[1]])
+        backup = archive.newest_point(source[1]).backup
+        await trial.restore(node, (source[0], backup))
         await trial.run(deployment, database)
+    except _UnreadableArchive:
+        raise
     except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
         raise BadRequest(
             f"{database.engine.title} cannot read the restored data: {error.message}. For its log: orchestr8 logs "
@@ -72,7 +81,7 @@ async def try_server(
     finally:
         with suppress(Orchestr8Error):
             await trial.clean_up()
-    return ServerTrial(server=database.engine.title)
+    return ServerTrial(server=database.engine.title + (" replayed the archived WAL," if backup.replay else ""))
 
 
 class _Trial:
@@ -107,7 +116,12 @@ class _Trial:
         if volume.spec.claim_ref is None or not is_generated_for(volume.spec.claim_ref.uid or "", self._owner.uid):
             raise Conflict(f"another client has replaced pvc/{self.name}")
         manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-        await manager.restore_backup(volume, to, source, self._progress)
+        try:
+            await manager.restore_backup(volume, to, source, self._progress)
+        except BadRequest as error:
+            if source[1].replay is None:
+                raise
+            raise _UnreadableArchive(f"cannot restore the backup with its WAL: {error.message}") from error
 
     async def run(self, deployment: Document, database: Database) -> None:
         self._progress.step(f"starting {database.engine.title} on the restored data")

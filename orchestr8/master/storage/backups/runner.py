@@ -110,7 +110,7 @@ class BackupRunner:
             has_changed_database=backup.has_changed_database,
             had_command=COMMAND in self._bound.claim.metadata.annotations,
         )
-        await self._record(lambda status: with_backup(status, last))
+        await self.record(lambda status: with_backup(status, last))
         source = "as a live copy" if backup.is_live_copy else "from a snapshot"
         await self._emit(
             "Normal", "BackedUp", f"Backed up the volume {source}{_list_files('Left out', backup.left_out)}"
@@ -172,7 +172,7 @@ class BackupRunner:
             corrupt=report.corrupt.first(),
             unchecked=report.unchecked.first(),
         )
-        await self._record(lambda status: with_verification(status, trial))
+        await self.record(lambda status: with_verification(status, trial))
         await self._emit(*event)
         if why:
             raise BadRequest(why)
@@ -182,7 +182,7 @@ class BackupRunner:
         uids, last = data_uids(self._bound.volume), status_in(self._target, self._bound.volume).last
         if not plan.is_gone(last, [each for each in listed if each.volume_uid in uids]):
             return
-        await self._record(
+        await self.record(
             lambda status: (
                 status if status.verified and status.verified.error else msgspec.structs.replace(status, verified=None)
             )
@@ -195,7 +195,7 @@ class BackupRunner:
                 yield
         except Orchestr8Error as error:
             why, now = error.message, self._deps.clock.now()
-            await self._record(lambda status: with_failure(status, now, why))
+            await self.record(lambda status: with_failure(status, now, why))
             await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
             raise
 
@@ -246,7 +246,7 @@ class BackupRunner:
         backups = await read_repository(self._deps.sessions, self._node, repository)
         return [each for each in backups if each.volume_uid in data_uids(self._bound.volume)]
 
-    async def _record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
+    async def record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
         """Update the volume's status, unless the volume or the target has been replaced in the meantime."""
 
         def step(view: View) -> TransactionStep | None:

@@ -21,7 +21,9 @@ from orchestr8.api.storage.layout import BTRFS, layout_of, supports_backups
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.master.storage.health import velero
+from orchestr8.master.storage.health.archives import archive_problems, describe_gap
 from orchestr8.master.volume_rules import volume_backups as states
+from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import CLUSTER, Problem, affected_object
 from orchestr8.store.view import View
@@ -146,6 +148,10 @@ def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         health = backup_health(view, claimed.volume, now)
         if (problem := backup_problem(claimed, health, now)) is not None:
             by_state[health.state].append(problem)
+        if (target := read_target(view)) and health.state != states.OPTED_OUT:
+            yield from archive_problems(
+                claimed.subject, claimed.arguments, states.status_in(target, claimed.volume), now
+            )
     for state, problems in by_state.items():
         if len(problems) <= _LISTED_SEPARATELY:
             yield from problems
@@ -178,4 +184,8 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
             states.OPTED_OUT: "opted out",
         }
         line = ", ".join([*parts, *(f"{counts[state]} {words}" for state, words in others.items() if counts[state])])
+    if target := read_target(view):
+        claims = claimed_volumes(view).items()
+        gaps = (describe_gap("/".join(key), states.status_in(target, each.volume)) for key, each in claims)
+        line = "; ".join([line, *list(filter(None, gaps))[:_LISTED_SEPARATELY]])
     return {"states": dict(sorted(counts.items())), "line": line}

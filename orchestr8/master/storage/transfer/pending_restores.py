@@ -30,6 +30,7 @@ from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.streams import has_volume_data
 from orchestr8.master.storage.backups.catalog import read_repository
+from orchestr8.master.storage.recovery.history import read_archive
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.sizing import sized_for_backup
@@ -129,7 +130,8 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
             f"and create it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of an "
             f"earlier volume, you can restore that with `orchestr8 volume restore {name} -n {namespace} --from BACKUP`"
         )
-    backup = backups[-1]
+    point = (await read_archive(deps, namespace, name, backups)).newest_point(backups[-1])
+    backup = point.backup
     to = sized_for_backup(deps.store.view(), volume, to, backup)
     current = lock_steps.current_volume(deps.store.view(), volume)
     is_own = placement.is_on(view, volume, to.node)
@@ -142,6 +144,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     left_out = await manager.restore_backup(volume, to, (repository, backup), progress, data_is_missing=is_own)
     lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
     notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
+    notes += f"; with the archived WAL up to {point.at:%F %T} UTC" if backup.replay else ""
     return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
 
 

@@ -27,7 +27,7 @@ from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, Repository, RestoreConsent
-from orchestr8.errors import BadRequest, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
 from orchestr8.master.apiserver.admission.running_operations import check_edit
@@ -45,6 +45,8 @@ from orchestr8.master.storage.backups.catalog import list_backups, read_reposito
 from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
+from orchestr8.master.storage.recovery.history import read_archive, read_history, related_claims, wal_node
+from orchestr8.master.storage.recovery.points import RecoveryPoint
 from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.manager import (
     ReplacementJournal,
@@ -159,10 +161,18 @@ class ClaimRestore:
             await manager.restore_trash(volume, to, source.plan.source, run.progress)
             return
         try:
-            await manager.restore_backup(volume, to, (self._repository(params), source.backup), run.progress)
+            await manager.restore_backup(volume, to, self._readable(params, source.backup), run.progress)
         except BadRequest:
             await doubt_backups(deps, *self._origin(params))
             raise
+
+    async def fill(self, params: RestoreParameters, progress: Progress) -> None:
+        """Restore a backup as one step of another operation, while no pod uses the claim."""
+        deps, (source, to) = self._deps, await self._resolve(params, progress, is_preview=False)
+        if source.backup is None:
+            raise BadRequest("the source must be a backup")
+        manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+        await manager.restore_backup(await self.provisioned(to), to, self._readable(params, source.backup), progress)
 
     async def _resolve(
         self, params: RestoreParameters, progress: Progress, *, is_preview: bool
@@ -170,19 +180,25 @@ class ClaimRestore:
         if params.source.startswith(_TRASH_PREFIX):
             return await self._resolve_trash_entry(params, is_preview=is_preview)
         volume = self._volume()
-        self._repository(params)  # raises if there is no target, which is the more basic problem
+        if params.at is None:
+            self._repository(params)  # raises if there is no target, which is the more basic problem
         to = self._destination(volume, params.node if self._is_admin else "", needs_restic=True)
         if params.node not in ("", to.node.metadata.name) and to.layout.export is None:
             self._require_admin("choose the node of a restore")
         progress.step("reading the list of backups")
         # The destination of a preview receives nothing, so it must not receive the password.
-        backup, note = await self._choose(params, None if is_preview else to)
-        to = sized_for_backup(self._deps.store.view(), volume, to, backup)
-        return self._with_backup(self._plan(volume, to), backup, note, params), to
+        point, note = await self._choose(params, None if is_preview else to)
+        to = sized_for_backup(self._deps.store.view(), volume, to, point.backup)
+        return self._with_backup(self._plan(volume, to), point, note, params), to
 
-    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> tuple[BackupRecord, str]:
+    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> tuple[RecoveryPoint, str]:
         deps, view, (namespace, name) = self._deps, self._deps.store.view(), self._origin(params)
         volume = sources.present_volume(view, namespace, name)
+        if params.at is not None:
+            point = (await read_history(deps, self._requester, namespace, related_claims(name))).choose(params.at)
+            if point.claim != name:
+                raise Conflict(f"the database used the claim {point.claim} then: use `orchestr8 database restore NAME`")
+            return point, point.describe()
         if reader is None:
             backups = await list_backups(view, deps.sessions, namespace, name, volume)
         else:
@@ -195,7 +211,12 @@ class ClaimRestore:
         subject = f"the claim {params.source_claim}" if params.source_claim else "the claim"
         backup = sources.choose_backup(backups, params.source, volume, has_command=has_command, subject=subject)
         option = f"--from {params.source_claim}:" if params.source_claim else "--from "
-        return backup, sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
+        note = sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
+        # After the loss of a host the user wants every write. On a living one, the WAL would repeat the mistake.
+        if backup == backups[-1] and volume is not None and storage.node_of(volume) and not wal_node(view, volume):
+            point = (await read_archive(deps, namespace, name, backups)).newest_point(backup)
+            return point, point.describe() if point.backup.replay else note
+        return RecoveryPoint(name, backup, backup.at), note
 
     def _origin(self, params: RestoreParameters) -> tuple[str, str]:
         """Return the namespace and name of the claim whose backups are read."""
@@ -207,7 +228,10 @@ class ClaimRestore:
 
     def _check_origin(self, params: RestoreParameters) -> None:
         """Data may leave a namespace only for someone who could restore it there and read it in a pod."""
-        namespace, _ = self._origin(params)
+        namespace, name = self._origin(params)
+        self._check_version(name)
+        if params.at is not None and params.source != LATEST:
+            raise BadRequest(f'source: must be "{LATEST}" in a restore to a point in time')
         if params.source_claim and params.source.startswith(_TRASH_PREFIX):
             raise BadRequest("the ID of a trash entry is enough: omit the claim from --from")
         if namespace != self._namespace:
@@ -217,6 +241,13 @@ class ClaimRestore:
 
     def _repository(self, params: RestoreParameters) -> Repository:
         return target_repository(self._deps.store.view(), volume_repository(*self._origin(params)))
+
+    def _readable(self, params: RestoreParameters, backup: BackupRecord) -> tuple[Repository, BackupRecord]:
+        return Repository(address="", path="", password="") if backup.snapshot_of else self._repository(params), backup
+
+    def _check_version(self, origin: str) -> None:
+        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
+        sources.check_same_version(claim, origin)
 
     def _require_admin(self, action: str) -> None:
         if not self._is_admin:
@@ -284,7 +315,10 @@ class ClaimRestore:
             lock_steps.check_unused(view, (present,))
         kept_in = f"the directory {REPLACED_PREFIX}TIME in the volume"
         plan = RestorePlan(node="", previous_node="", pods=[], keeps_data=True, keeps_files_in=kept_in)
-        return self._with_backup(plan, *await self._choose(params, None), params)
+        point, note = await self._choose(params, None)
+        if point.backup.replay or point.backup.snapshot_of:
+            raise BadRequest("a CSI volume can be restored only from a plain backup: name an earlier one by its ID")
+        return self._with_backup(plan, point, note, params)
 
     async def _into_csi_volume(
         self, run: OperationRun, claim: PersistentVolumeClaim, params: RestoreParameters
@@ -326,13 +360,13 @@ class ClaimRestore:
         plan, filled = await with_mount_pod(deps, claim, refill), self._volume()
         await run.succeed(plan, lambda view: lock_steps.put_step(placement.restored_claims(view, filled)))
 
-    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, note: str, params: RestoreParameters) -> _Source:
-        view, (namespace, name) = self._deps.store.view(), self._origin(params)
+    def _with_backup(self, plan: RestorePlan, point: RecoveryPoint, note: str, params: RestoreParameters) -> _Source:
+        view, (namespace, name), backup = self._deps.store.view(), self._origin(params), point.backup
         claim, volume = view.get(PersistentVolumeClaim, namespace, name), sources.present_volume(view, namespace, name)
         plan = msgspec.structs.replace(
             plan,
             source=backup.id,
-            at=backup.at,
+            at=point.at,
             size_bytes=backup.size_bytes,
             note=note,
             changed=backup.changed,
@@ -351,6 +385,7 @@ class ClaimRestore:
             silent = f" that could be read ({survey.describe_problems()})" if survey.problems else ""
             error = Unavailable if silent and not is_preview else NotFound  # an operation then tries again
             raise error(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
+        self._check_version(item.entry.origin.claim)
         export = volume_export(volume)
         if (item.export and item.export.address) != (export and export.address):
             raise BadRequest(

@@ -10,6 +10,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume, claim_arguments
 from orchestr8.api.validation import syntax
+from orchestr8.applications.databases.objects import DATABASE_LABEL, postgres_version_of
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.volume_rules.matching import is_reserved_for
@@ -24,6 +25,18 @@ def check_claim_name(namespace: str, claim: str) -> None:
     """Raise BadRequest for an invalid name. The claim need not exist, and its name becomes a path in the target."""
     if problem := syntax.label(namespace) or syntax.subdomain(claim):
         raise BadRequest(f"the namespace or the name of the claim is not valid: {problem}")
+
+
+def check_same_version(claim: PersistentVolumeClaim | None, origin: str) -> None:
+    """Raise BadRequest if a database's claim would get the data of the claim of another major version."""
+    if claim is None or DATABASE_LABEL not in (meta := claim.metadata).labels:
+        return
+    if (own := postgres_version_of(meta.name)) and (other := postgres_version_of(origin)) not in ("", own):
+        raise BadRequest(
+            f"the data is from PostgreSQL {other}, which version {own} cannot read, so nothing was restored. "
+            "`orchestr8 database restore` returns a database to its earlier version. For its backups: "
+            f"orchestr8 database list-backups {meta.labels[DATABASE_LABEL]} -n {meta.namespace}"
+        )
 
 
 def present_volume(view: View, namespace: str, claim: str) -> PersistentVolume | None:

@@ -33,19 +33,23 @@ from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
 from orchestr8.backup.restic.trial import try_restore
+from orchestr8.backup.wal.archive import list_uploads
 from orchestr8.errors import BadRequest
 from orchestr8.rpc.methods import Received, ReplyStream, Sent, TypedStream
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
+from orchestr8.worker.agent.host.volumes.disks.operations import copy_files
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
+from orchestr8.worker.agent.storage.wal import WalUploader, read_base
 
 T = TypeVar("T")
 
 _PROGRESS_SECONDS = 1.0
 _RESTORES_MAX, _LISTS_MAX = 2, 4
+_PAGE_UPLOADS = 500
 
 
 class VolumeBackupService:
@@ -62,6 +66,7 @@ class VolumeBackupService:
         self._lists = trio.CapacityLimiter(_LISTS_MAX)
         self._cleaning = trio.Lock()
         self._is_clean = False
+        self._wal = WalUploader(volumes, self._turn)
         self.service = RpcService(
             restic_rpc.BACKUP_CREATE.streamed_by(self._create),
             restic_rpc.BACKUP_LIST.answered_by(self._list),
@@ -69,6 +74,9 @@ class VolumeBackupService:
             restic_rpc.BACKUP_VERIFY.streamed_by(self._verify),
             restic_rpc.BACKUP_RESTORE.streamed_by(self._restore),
             restic_rpc.BACKUP_REFILL.streamed_by(self._refill),
+            restic_rpc.WAL_UPLOAD.streamed_by(self._upload_wal),
+            restic_rpc.WAL_LIST.streamed_by(self._list_wal),
+            restic_rpc.WAL_PRUNE.streamed_by(self._prune_wal),
         )
 
     async def _create(self, request: BackupRequest, stream: ReplyStream[ResticResponse[BackupRecord]]) -> None:
@@ -81,6 +89,7 @@ class VolumeBackupService:
                         volume_uid=request.volume_uid,
                         is_live_copy=not files.is_snapshot,
                         is_manual=request.is_manual,
+                        base=await read_base(Path(files.path)) if files.is_snapshot else None,
                         on_progress=on_progress,
                     )
                 # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
@@ -141,8 +150,13 @@ class VolumeBackupService:
         async with self._replacer.replacing(request, confirm) as directory:
 
             async def work(on_progress: OnProgress) -> FileNotes:
+                if (backup := request.backup).snapshot_of:
+                    async with self._volumes.disks.frozen(backup.snapshot_of, backup.id) as snapshot:
+                        return await copy_files(Path(snapshot.path), Path(directory))
                 async with self._turn(self._restores, request.repository) as restic:
-                    return await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
+                    notes = await restic.restore(backup.id, Path(directory), on_progress=on_progress)
+                    await self._wal.add_to_base(request.repository, backup, Path(directory))
+                return notes
 
             left_out = await _with_progress(stream, RestoreUpdate, work)
         await stream.send(RestoreUpdate(left_out=left_out))
@@ -159,6 +173,23 @@ class VolumeBackupService:
 
                 left_out = await _with_progress(stream, RestoreUpdate, work)
         await stream.send(RestoreUpdate(left_out=left_out))
+
+    async def _upload_wal(
+        self, request: restic_rpc.WalUploadRequest, stream: ReplyStream[ResticResponse[restic_rpc.WalState]]
+    ) -> None:
+        state = await _with_progress(stream, ResticResponse, lambda _: self._wal.upload(request))
+        await stream.send(ResticResponse(result=state))
+
+    async def _list_wal(self, request: ListRequest, stream: ReplyStream[list[restic_rpc.WalUpload]]) -> None:
+        async with self._turn(self._lists, request.repository) as restic:
+            uploads = await list_uploads(restic)
+        for start in range(0, len(uploads) + _PAGE_UPLOADS, _PAGE_UPLOADS):
+            await stream.send(uploads[start : start + _PAGE_UPLOADS])
+
+    async def _prune_wal(self, request: restic_rpc.WalPruneRequest, stream: ReplyStream[ResticResponse[int]]) -> None:
+        async with self._turn(self._lists, request.repository) as restic:  # uploads wait, so not behind the backups
+            await _with_progress(stream, ResticResponse, lambda _: restic.forget(request.uploads))
+        await stream.send(ResticResponse(result=len(request.uploads)))
 
     @contextlib.asynccontextmanager
     async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:

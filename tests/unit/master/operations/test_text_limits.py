@@ -14,6 +14,7 @@ from orchestr8.errors import Invalid
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import requested_by, sealed
 from orchestr8.master.clones.request import CLONE, CloneParameters
+from orchestr8.master.databases.restore import DatabaseRestoreRequest
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operation_types import OPERATION_TYPES
 from orchestr8.master.operations.objects import status_step
@@ -27,6 +28,7 @@ LONG = "x" * 600_000
 PARAMETERS = api.PARAMETERS | {
     api.RELEASE: api.ReleaseParameters,
     api.DATABASE_UPGRADE: UpgradeParameters,
+    api.DATABASE_RESTORE: DatabaseRestoreRequest,
     DRAIN: DrainParameters,
     CLONE: CloneParameters,
 }

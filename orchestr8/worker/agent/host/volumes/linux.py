@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 import trio
 
 from orchestr8.api.storage.file_notes import ArchiveNotes
-from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, WAL_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
@@ -157,7 +157,7 @@ class LinuxVolumes:
         return (
             TRASH_FEATURE,
             *([NFS_FEATURE] if can_mount else []),
-            *([RESTIC_FEATURE] if installed_restic() else []),
+            *([RESTIC_FEATURE, WAL_FEATURE] if installed_restic() else []),
             *sorted(disk),
             *([REPLICATION_FEATURE] if disk and self._has_drbd else []),
         )

@@ -44,7 +44,7 @@ NO_COMMAND = {
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """
         NotificationsFail BackupNotCopied ImageNotChecked ProxyRefusedConfiguration PublicNodeUnreachable
-        DNSChallengeFailed ChallengeRecordNotRemoved ImageNotBackedUp""",
+        DNSChallengeFailed ChallengeRecordNotRemoved ImageNotBackedUp ArchiveDelayed""",
     "the fix depends on an error or setting of the host, which the cause quotes": """
         ContainerCreating FailedCreatePodSandBox ImageInspectError NetworkUnavailable NetworkNotPrepared
         AddressesOverlap EncryptionImpossible ProxyCannotSignal MastersDisagree BackupsOff""",
@@ -52,7 +52,7 @@ NO_COMMAND = {
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
         LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
-        VolumeRebuilding ImageRestoring NodeStalled BuildWaiting BuildBlocking""",
+        VolumeRebuilding ImageRestoring NodeStalled BuildWaiting BuildBlocking ArchiveGap""",
 }
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {

@@ -51,7 +51,7 @@ async def test_latest_never_hides_the_backups_of_an_earlier_volume(
 async def test_claim_is_filled_from_a_deleted_claim_of_another_namespace(
     world, operator, autojump_clock, monkeypatch, source, data
 ):
-    async def read_on_master(view, sessions, repository, work):  # a deleted claim has no node, so this runs restic
+    async def read_on_master(view, sessions, repository, work, read):  # a deleted claim has no node to run restic
         return await catalog.read_repository(sessions, "w2", repository)
 
     monkeypatch.setattr(catalog, "_read_on_master", read_on_master)

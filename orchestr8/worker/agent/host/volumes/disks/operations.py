@@ -81,7 +81,7 @@ class LinuxDisks:
             async with self.frozen(request.source, request.snapshot) as source:
                 staging = await self._in_thread(directories.new_files, request.name, request.layout)
                 try:
-                    left_out = await _copy_files(Path(source.path), files_in(staging))
+                    left_out = await copy_files(Path(source.path), files_in(staging))
                     await self._in_thread(directories.publish_new, request.name, staging)
                 except BaseException:
                     with trio.CancelScope(shield=True):
@@ -231,7 +231,7 @@ class LinuxDisks:
             return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter, abandon_on_cancel=True)
 
 
-async def _copy_files(source: Path, target: Path) -> FileNotes:
+async def copy_files(source: Path, target: Path) -> FileNotes:
     with volume_failures():
         async with open_confined_view(source) as files, open_confined_view(target, writable=True) as copy:
             # --archive alone would silently drop the attributes that the target refuses.

@@ -1,0 +1,31 @@
+"""Report WAL archives that are late or have a gap. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+from itertools import pairwise
+
+from orchestr8.api.machinery.columns import age
+from orchestr8.api.storage.backup_status import VolumeBackupStatus
+from orchestr8.problems import Problem
+
+
+def archive_problems(subject: str, arguments: str, status: VolumeBackupStatus, now: dt.datetime) -> Iterator[Problem]:
+    if (archive := status.archive) is None:
+        return
+    if archive.late_since is not None:
+        why = archive.error or "the database writes faster than the node can upload"
+        cause = f"its WAL archive is {age(archive.late_since, now)} behind; a lost host would cost those writes: {why}"
+        remedy = "orchestr8 backup target show  # and check that the volume's node can write to the target"
+        yield Problem(reason="ArchiveDelayed", cause=cause, hurts=subject, remedy=remedy, since=archive.late_since)
+    if archive.lost_at is not None and (status.last is None or status.last.at < archive.lost_at):
+        cause = "its WAL archive has a gap until the next backup; the volume had no room for the WAL that was waiting"
+        yield Problem(reason="ArchiveGap", cause=cause, hurts=subject, remedy=f"orchestr8 volume backup {arguments}")
+
+
+def describe_gap(claim: str, status: VolumeBackupStatus) -> str:
+    """Describe the newest gap. Once it has ended nothing can fill it, so it is a fact and not a problem."""
+    for (_, start), (end, _) in list(pairwise(status.archive.ranges if status.archive else ()))[-1:]:
+        return f"the WAL archive of {claim} has a gap of {age(start, end)} after {start:%F %T} UTC"
+    return ""

@@ -1,0 +1,136 @@
+"""Read the backups, snapshots and WAL archives of claims."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.backup_policy import is_opted_out
+from orchestr8.api.storage.layout import BTRFS, WAL_FEATURE, layout_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.workloads.replicas import ReplicaSet
+from orchestr8.applications.databases.engines import ENGINES, POSTGRES
+from orchestr8.applications.databases.objects import (
+    CONTAINER,
+    ENGINE_LABEL,
+    OLDEST_POSTGRES,
+    Database,
+    postgres_version_of,
+)
+from orchestr8.applications.databases.upgrade import image_for
+from orchestr8.backup.restic import messages as restic_rpc
+from orchestr8.backup.restic.address import volume_repository
+from orchestr8.backup.restic.messages import BackupRecord, ListRequest, Repository
+from orchestr8.backup.wal.archive import list_uploads
+from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.storage.access.streams import call_node, call_restic, receive_response
+from orchestr8.master.storage.backups.catalog import list_backups, read_on_master
+from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
+from orchestr8.master.storage.transfer import sources
+from orchestr8.master.volume_rules.backup_target import read_target, target_repository
+from orchestr8.master.volume_rules.matching import node_holding
+from orchestr8.master.volume_rules.volume_backups import claim_of
+from orchestr8.rpc.methods.volumes import SNAPSHOT_LIST, SnapshotQuery
+from orchestr8.store.view import View
+from orchestr8.util.clock import is_future
+
+_FLUSH_SECONDS, _UPLOADS_MAX = 120.0, 50_000
+
+
+def database_claims(database: Database) -> list[str]:
+    return related_claims(database.claim)
+
+
+def related_claims(claim: str) -> list[str]:
+    """Return the claim, followed by those that its PostgreSQL database may have had in other major versions."""
+    if not (version := postgres_version_of(claim)):
+        return [claim]
+    versions = map(str, range(OLDEST_POSTGRES, max(int(version), int(ENGINES[POSTGRES].version) + 1) + 1))
+    return [claim, *(claim.removesuffix(version) + each for each in versions if each != version)]
+
+
+def database_on(view: View, namespace: str, database: Database, claim: str, image: str = "") -> Database:
+    """Return the database on another version's claim, by default with the image that last used it."""
+    if claim == database.claim:
+        return database
+    for each in sorted(view.list(ReplicaSet, namespace), key=lambda each: -each.metadata.created_seconds):
+        spec = each.spec.template.spec
+        if any(v.persistent_volume_claim and v.persistent_volume_claim.claim_name == claim for v in spec.volumes):
+            image = image or next((each.image or "" for each in spec.containers if each.name == CONTAINER), "")
+    return database._replace(claim=claim, image=image_for(database, int(postgres_version_of(claim)), image))
+
+
+def wal_node(view: View, volume: PersistentVolume | None) -> str:
+    """Return the volume's node if it is ready and new enough, or ""."""
+    is_present = volume is not None and storage.RESTORE_PENDING not in volume.metadata.annotations
+    node = node_holding(volume, view.list(Node)) if volume is not None and is_present else None
+    return node.metadata.name if node and node.is_ready and WAL_FEATURE in node.status.declared_features else ""
+
+
+def is_archived(view: View, volume: PersistentVolume) -> bool:
+    """Only a snapshot can be a base backup, so a volume without snapshots has no archive."""
+    claim = claim_of(view, volume)
+    if claim is None or is_opted_out(claim.metadata.annotations) or read_target(view) is None:
+        return False
+    return claim.metadata.labels.get(ENGINE_LABEL) == POSTGRES and layout_of(volume).fs_type == BTRFS
+
+
+async def read_history(
+    deps: FeatureDeps, requester: Identity | None, namespace: str, claims: Sequence[str]
+) -> DataHistory:
+    """Return what the requester may restore. The claims need not exist."""
+    view, now, archives = deps.store.view(), deps.clock.now(), []
+    for claim in claims:
+        sources.check_claim_name(namespace, claim)
+        volume = sources.present_volume(view, namespace, claim)
+        backups = await list_backups(view, deps.sessions, namespace, claim, volume) if read_target(view) else []
+        if requester is None or not is_admin(requester, view):
+            backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
+        archives.append(await read_archive(deps, namespace, claim, [*backups, *await _snapshots(deps, volume)]))
+    return DataHistory(archives, now)
+
+
+async def read_archive(deps: FeatureDeps, namespace: str, claim: str, backups: Sequence[BackupRecord]) -> ClaimArchive:
+    """Have the volume's node upload its newest WAL, and list the uploads."""
+    if all(each.base is None for each in backups):
+        return ClaimArchive(claim, backups)
+    view, state = deps.store.view(), restic_rpc.WalState()
+    volume = sources.present_volume(view, namespace, claim)
+    repository, node = target_repository(view, volume_repository(namespace, claim)), wal_node(view, volume)
+    if node and volume is not None and is_archived(view, volume):
+        request = restic_rpc.WalUploadRequest(volume.metadata.name, repository)
+        with trio.move_on_after(_FLUSH_SECONDS), suppress(Orchestr8Error):  # the earlier times are still usable
+            while (state := await call_restic(deps.sessions, node, restic_rpc.WAL_UPLOAD, request)).behind_since:
+                pass
+    uploads, now = await _uploads(deps, node, restic_rpc.wal_repository(repository)), deps.clock.now()
+    return ClaimArchive(claim, backups, [each for each in uploads if not is_future(each.at, now)], state.head)
+
+
+async def _uploads(deps: FeatureDeps, node: str, repository: Repository) -> list[restic_rpc.WalUpload]:
+    if not node:
+        return await read_on_master(deps.store.view(), deps.sessions, repository, list_uploads)
+    uploads: list[restic_rpc.WalUpload] = []
+    async with restic_rpc.WAL_LIST.open_on(deps.sessions, node, ListRequest(repository=repository)) as stream:
+        while page := await receive_response(stream, node):
+            uploads += page
+            if len(uploads) > _UPLOADS_MAX:
+                raise BadRequest(f"the repository {repository.path} has more than {_UPLOADS_MAX} snapshots")
+    return uploads
+
+
+async def _snapshots(deps: FeatureDeps, volume: PersistentVolume | None) -> list[BackupRecord]:
+    if volume is not None and layout_of(volume).fs_type == BTRFS and (node := wal_node(deps.store.view(), volume)):
+        with suppress(BadRequest):  # the node has no data for the volume
+            listed = await call_node(deps.sessions, node, SNAPSHOT_LIST, SnapshotQuery(volume=volume.metadata.name))
+            return [
+                BackupRecord(id=each.id, at=each.created_at, volume_uid=volume.metadata.uid, snapshot_of=each.volume)
+                for each in listed.snapshots
+            ]
+    return []

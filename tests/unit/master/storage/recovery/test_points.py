@@ -1,0 +1,83 @@
+"""Tests of choosing the base backup and the uploads for a time. Times are Unix seconds."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import pytest
+
+from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, ServerRun, WalBase, WalUpload
+from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
+
+DAY = 86_400
+
+
+def time(second: int) -> dt.datetime:
+    return dt.datetime.fromtimestamp(second, dt.UTC)
+
+
+def base(at: int, segment: int, run: int = 1) -> BackupRecord:
+    return BackupRecord(id=f"b{at}", at=time(at), base=WalBase(run, segment * SEGMENT_BYTES + 1))
+
+
+def upload(at: int, first: int, last: int, *runs: tuple, parent: str = "", replaces: str = "") -> WalUpload:
+    fields = {"parent": parent, "replaces": replaces, "runs": tuple(ServerRun(*each) for each in runs or [(1, at)])}
+    return WalUpload(id=f"u{at}", at=time(at), first=first, position=last * SEGMENT_BYTES + 100, **fields)
+
+
+def chosen(at: int, *archives: ClaimArchive) -> str:
+    backup = DataHistory(archives, time(1_000)).choose(time(at)).backup
+    return " ".join([backup.id, *(backup.replay.uploads if backup.replay else ())])
+
+
+def test_backup_of_an_abandoned_branch_is_no_base_after_a_rollback():
+    uploads = [upload(20, 1, 2), upload(50, 2, 3, (1, 50, True), parent="u20")]
+    uploads.append(upload(90, 2, 4, (1, 25), (60, 90), parent="u20"))  # rolled back to a snapshot of second 25
+    archive = ClaimArchive("db", [base(10, 1), base(30, 2)], uploads)
+    assert [chosen(each, archive) for each in (30, 31, 59, 60)] == ["b10 u20 u50", "b30 u50", "b30 u50", "b10 u20 u90"]
+    assert DataHistory([archive], time(100)).ranges() == [(time(11), time(90))]
+
+
+@pytest.mark.parametrize(
+    "later", [upload(90, 5, 6), upload(90, 5, 6, parent="deleted"), upload(90, 2, 6, (1, 15), (61, 90), parent="u20")]
+)
+def test_time_in_a_gap_is_refused_with_the_nearest_ones_in_its_zone(later):
+    history = DataHistory([ClaimArchive("db", [base(10, 1), base(60, 5)], [upload(20, 1, 2), later])], time(100))
+    with pytest.raises(Conflict, match=r"--at '1970-01-01 02:00:20\+02:00' or --at '1970-01-01 02:01:01\+02:00'"):
+        history.choose(time(40).astimezone(dt.timezone(dt.timedelta(hours=2))))
+    assert history.choose(time(20)).is_exact and history.choose(time(61)).is_exact
+
+
+def test_idle_time_counts_only_if_the_volume_confirms_it():
+    contents = [base(10, 1)], [upload(20, 1, 1)]
+    assert chosen(900, ClaimArchive("db", *contents, head="u20")) == "b10 u20"
+    with pytest.raises(Conflict):
+        chosen(900, ClaimArchive("db", *contents))
+
+
+def test_later_upload_cannot_claim_the_past():
+    archive = ClaimArchive("db", [base(10, 1)], [upload(50, 1, 1), upload(60, 1, 1, (1, 15), (16, 60))])
+    assert chosen(40, archive) == "b10 u50"
+
+
+def test_each_time_belongs_to_the_major_version_that_ran():
+    old = ClaimArchive("db-postgres17", [base(10, 1)], [upload(20, 1, 1, (1, 20, True))])
+    new = ClaimArchive("db-postgres18", [base(45, 7, run=40)], [upload(60, 7, 7, (40, 60))])
+    assert [chosen(each, new, old) for each in (39, 46)] == ["b10 u20", "b45 u60"]
+
+
+def test_without_an_archive_the_nearest_earlier_copy_is_used():
+    copies = [BackupRecord(id="backup", at=time(10)), BackupRecord(id="snapshot", at=time(20), snapshot_of="pv")]
+    assert [chosen(each, ClaimArchive("db", copies)) for each in (20, 21)] == ["backup", "snapshot"]
+    with pytest.raises(NotFound, match="earliest possible time is '1970-01-01 00:00:11"):
+        chosen(10, ClaimArchive("db", copies))
+
+
+def test_uploads_stay_from_the_last_base_before_seven_days():
+    uploads = [upload(day * DAY, day, day + 1) for day in (1, 3, 5, 8)] + [
+        upload(9 * DAY, 8, 9, replaces=f"u{8 * DAY}")
+    ]
+    for days, expired in (((0, 2, 6), (1, 8)), ((10,), (1, 3, 8))):
+        archive = ClaimArchive("db", [base(day * DAY, day) for day in days], uploads)
+        assert archive.expired_uploads(time(11 * DAY)) == [f"u{day * DAY}" for day in expired]
