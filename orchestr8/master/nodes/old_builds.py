@@ -17,8 +17,9 @@ from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, HAS_SERVED
 from orchestr8.api.workloads.replicas import ReplicaSet
+from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.controllers.cleanup.built_images import last_requested
 from orchestr8.master.volume_rules.image_backups import WORKLOAD_KINDS, find_references, is_among
@@ -37,6 +38,17 @@ class RollbackRevision(msgspec.Struct, frozen=True):
     number: int
     references: set[str]
 
+    def rank(self) -> tuple[bool, bool, int]:
+        """Sort the revision that a rollback would choose last. It skips those that were undone or never served."""
+        annotations = self.obj.metadata.annotations
+        was_undone = annotations.get(RELEASE_OUTCOME, "").startswith(f"{self.number}:")
+        return not was_undone, HAS_SERVED in annotations, self.number
+
+    def goes_with(self, deleted: RollbackRevision) -> bool:
+        """Older ReplicaSets go too, because a gap would let a project's services roll back to different releases."""
+        is_sibling = isinstance(self.obj, ReplicaSet) and self.owner.metadata.uid == deleted.owner.metadata.uid
+        return self is deleted or (is_sibling and self.number < deleted.number and self.rank() < deleted.rank())
+
     def describe(self) -> str:
         return f"{self.owner.kind.lower()}/{self.owner.metadata.name} to revision {self.number}"
 
@@ -50,7 +62,7 @@ def choose_old_build(
     current = _current_references(view, revisions)
     users = {each.metadata.name: [r for r in revisions if is_among(each, r.references)] for each in images}
     newest = {_repository(each): each for each in images}
-    earlier = (each for each in sorted(revisions, key=lambda each: each.number) if not each.references <= current)
+    earlier = (each for each in sorted(revisions, key=RollbackRevision.rank) if not each.references <= current)
     previous = {each.owner.metadata.uid: each for each in earlier}
     active = unfinished_requests(view)
     in_progress = b"".join(codec.encode(each.obj) for each in active)  # a release's output names its images
@@ -76,8 +88,11 @@ def choose_old_build(
     if request.urgency == "budget" and _total_bytes(_blobs_of(spare) - shared) <= request.budget_bytes:
         return None
     for image in sorted(spare, key=lambda each: (bool(users[each.metadata.name]), is_previous(each))):
-        if not users[image.metadata.name] or _total_bytes(set(image.spec.blobs) - shared) >= _WORTH_A_ROLLBACK_BYTES:
-            return image, users[image.metadata.name]
+        if (
+            not (own := users[image.metadata.name])
+            or _total_bytes(set(image.spec.blobs) - shared) >= _WORTH_A_ROLLBACK_BYTES
+        ):
+            return image, [each for each in revisions if any(each.goes_with(other) for other in own)]
     return None
 
 

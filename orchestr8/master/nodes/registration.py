@@ -24,6 +24,7 @@ from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import (
     ARCHITECTURE_LABEL,
     AUTOMATIC_UPDATES,
+    DISK_FILLING_CONDITION,
     DRIVER_PROBLEM_CONDITION,
     HOSTNAME_LABEL,
     INSTANCE_TYPE_LABEL,
@@ -147,7 +148,8 @@ def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeSta
     A worker that has just started does not report its overlay yet, so the old one is kept. Its keys are still in use,
     and without them the other nodes would tear down its tunnels. The lists of CSI volumes have other writers.
     """
-    ended = {DRIVER_PROBLEM_CONDITION, REBOOT_REQUIRED, AUTOMATIC_UPDATES} - {each.type for each in new.conditions}
+    temporary = {DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION, REBOOT_REQUIRED, AUTOMATIC_UPDATES}
+    ended = temporary - {each.type for each in new.conditions}
     conditions = {condition.type: condition for condition in old.conditions if condition.type not in ended}
     for condition in new.conditions:
         conditions[condition.type] = _with_transition_time(conditions.get(condition.type), condition, now)

@@ -9,9 +9,10 @@ import pytest
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_LABEL
-from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.operation import RELEASE, Operation, OperationSpec
 from orchestr8.api.well_known import BUNDLE_PART, DEPLOYMENT_REVISION
+from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME
 from orchestr8.limits import MIB
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cleanup.expiry import BundleParts
@@ -45,23 +46,32 @@ def release(**status: Any) -> Object:
     [
         (ReclaimParams("budget", 40 * MIB), [], ""),
         (ReclaimParams("budget", 20 * MIB), [], "3"),
-        (ReclaimParams("low"), [], "342"),
-        (ReclaimParams("pressure"), [], "3425"),
-        (ReclaimParams("pressure"), [release(committed=True)], "342"),
-        (ReclaimParams("pressure"), [release(message="Built localhost/n/web:3")], "425"),
-        (ReclaimParams("pressure"), [workload("ReplicaSet", "bare", 2)], "345"),
+        (ReclaimParams("low"), [], "3421"),
+        (ReclaimParams("pressure"), [], "34215"),
+        (ReclaimParams("pressure"), [release(committed=True)], "3421"),
+        (ReclaimParams("pressure"), [release(message="Built localhost/n/web:3")], "4215"),
+        (ReclaimParams("pressure"), [workload("ReplicaSet", "bare", 2)], "3451"),
     ],
 )
 def test_order_of_deletion(params: ReclaimParams, others: list[Object], expected: str) -> None:
-    """Image 0 was loaded, 1 frees too little, 5 is the previous version, 6 is scaled to zero and 7 was just built."""
+    """Image 0 was loaded, 1 is not worth a rollback, 5 is the previous version, 6 is scaled to zero, 7 is new."""
     objects = [build(0, labels={}), build(1, 100), *map(build, range(2, 8)), workload("Deployment", "web", 6), *others]
     objects += [workload("ReplicaSet", f"web-{each}", each, ownerReferences=[OWNER]) for each in (1, 2, 5, 6)]
     order = ""
     while chosen := choose_old_build(holding(*objects), params, NOW):
         order += (name := chosen[0].metadata.name)
-        assert [each.describe() for each in chosen[1]] == [f"deployment/web to revision {name}"] * (name in "25")
-        objects = [each for each in objects if each.metadata.name not in (name, f"web-{name}")]
+        lost = {"2": "12", "5": "5" if "2" in order else "125"}.get(name, "")
+        assert sorted(each.describe() for each in chosen[1]) == [f"deployment/web to revision {each}" for each in lost]
+        objects = [each for each in objects if each.metadata.name not in (name, *(f"web-{n}" for n in lost))]
     assert order == expected
+
+
+def test_failed_release_goes_before_the_last_good_version() -> None:
+    good, failed = (workload("ReplicaSet", f"web-{each}", each, ownerReferences=[OWNER]) for each in (1, 2))
+    failed = with_metadata(failed, annotations={DEPLOYMENT_REVISION: "2", RELEASE_OUTCOME: "2:failed"})
+    view = holding(*map(build, (1, 2, 3)), workload("Deployment", "web", 3), good, failed)
+    chosen = choose_old_build(view, ReclaimParams("low"), NOW)
+    assert chosen is not None and chosen[0].metadata.name == "2" and [each.number for each in chosen[1]] == [2]
 
 
 @pytest.mark.parametrize(
