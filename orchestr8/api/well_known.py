@@ -48,6 +48,7 @@ MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
 COMPLETED_PODS = "orchestr8.io/completed-pods"  # on a ReplicaSet: comma-separated pods that count as replicas
 # On a workload: a time and the images that will follow a migration. Each new value asks for a restore point.
 BEFORE_MIGRATION = "orchestr8.io/before-migration"
+RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # on a pod template
 HAS_SERVED = "orchestr8.io/has-served"  # on a ReplicaSet of an application, once one of its pods has been available
 # Annotations that are not copied from a Deployment to its ReplicaSet, or back during a rollback
 NON_REVISION_ANNOTATIONS = frozenset(

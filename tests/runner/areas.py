@@ -118,7 +118,7 @@ AREAS = {
         "integration/applications "
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
-        "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py "
+        "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py cluster/data/test_dumps.py "
         "integration/applications/databases cluster/data/test_superuser.py simulation/combinations",
     ),
     "plugins": Area(

@@ -23,6 +23,7 @@ case $DATABASE_PASSWORD in '' | *[!A-Za-z0-9._~-]*)
 esac
 """
 
+# The time zones are loaded again whenever the image has other ones.
 _START_MARIADB = r"""if [ ! -d /data/mariadb ]; then
   rm -rf /data/new
   mariadb-install-db --datadir=/data/new --skip-test-db --skip-name-resolve \
@@ -31,6 +32,16 @@ _START_MARIADB = r"""if [ ! -d /data/mariadb ]; then
   mv /data/new /data/mariadb
   sync /data
 fi
+if mariadb-tzinfo-to-sql /usr/share/zoneinfo >/tmp/zones.sql 2>/dev/null &&
+  [ "$(md5sum </tmp/zones.sql)" != "$(cat /data/mariadb/zones.md5 2>/dev/null)" ]; then
+  mariadbd --datadir=/data/mariadb --socket=/tmp/setup.sock --pid-file=/tmp/mariadb.pid \
+    --skip-networking --skip-grant-tables --skip-slave-start --default-time-zone=SYSTEM &
+  until mariadb -S /tmp/setup.sock -e 'select 1' >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
+  mariadb -S /tmp/setup.sock mysql </tmp/zones.sql && md5sum </tmp/zones.sql >/data/mariadb/zones.md5
+  kill $!
+  wait $!
+fi
+rm -f /tmp/zones.sql /data/import.sql
 cat >/tmp/init.sql <<END
 create database if not exists app character set utf8mb4;
 create user if not exists app identified by '$DATABASE_PASSWORD';
@@ -53,7 +64,8 @@ for t in (
 END
 """
 
-_START_VALKEY = r"""mkdir -p /data/valkey
+_START_VALKEY = r"""umask 077
+mkdir -p /data/valkey
 exec valkey-server - <<END
 dir /data/valkey
 appendonly yes
@@ -69,7 +81,13 @@ until valkey-cli -s /tmp/valkey.sock dbsize 2>/dev/null | grep -q '^[0-9]'; do k
 _MARIADB_AS_APP = 'MYSQL_PWD=$DATABASE_PASSWORD exec mariadb -S /tmp/mariadb.sock -u app app "$@"'
 # Completion of names would open every view.
 _MARIADB_AS_ROOT = 'exec mariadb -S /tmp/mariadb.sock -u "$(id -un)" --skip-auto-rehash app "$@"'
-_VALKEY_CLIENT = 'REDISCLI_AUTH=$DATABASE_PASSWORD exec valkey-cli "$@"'
+# -e has no effect on redirected commands. Their errors appear as a code and a message, followed by an empty line.
+_VALKEY_CLIENT = r"""export REDISCLI_AUTH="$DATABASE_PASSWORD"
+if [ -t 0 ] || [ $# -gt 0 ]; then exec valkey-cli -e "$@"; fi
+valkey-cli 2>&1 | awk '{ print } is_error && $0 == "" || /^(Invalid argument.s.|Could not connect to)/ { status = 1 }
+  { is_error = /^(ERR|WRONG[A-Z]+|NO[A-Z]+|BUSY[A-Z]*|EXECABORT|OOM|READONLY|MISCONF|LOADING) / } END { exit status }'
+"""
+_PSQL = "exec psql -v ON_ERROR_STOP=1"
 
 
 class DatabaseEngine(NamedTuple):
@@ -95,7 +113,8 @@ class DatabaseEngine(NamedTuple):
     env: tuple[tuple[str, str], ...] = ()
 
 
-# The tags name a release of the distribution, because another C library can sort text differently and break indexes.
+# PostgreSQL's tag names a release of Debian, because another C library can sort text differently and break indexes.
+# The other servers sort by themselves, and each of their versions exists for different releases.
 ENGINES = {
     POSTGRES: DatabaseEngine(
         title="PostgreSQL",
@@ -107,14 +126,14 @@ ENGINES = {
         start=_PROLOGUE + START_POSTGRES,
         probe=("pg_isready", "-U", "postgres"),
         check=CHECK_POSTGRES,
-        client='exec psql -U app "$@"',
-        admin_client=f'PGDATABASE=app PGOPTIONS="{SUPERUSER_OPTIONS} -c search_path=public" exec psql -U postgres "$@"',
+        client=f'{_PSQL} -U app "$@"',
+        admin_client=f'PGDATABASE=app PGOPTIONS="{SUPERUSER_OPTIONS} -c search_path=public" {_PSQL} -U postgres "$@"',
         stop_signal="SIGINT",  # SIGTERM would wait until every client has disconnected
         env=(("PGDATA", "/data/postgres"), ("PGHOST", "/tmp")),
     ),
     "mariadb": DatabaseEngine(
         title="MariaDB",
-        image="docker.io/library/mariadb:{}-noble",
+        image="docker.io/library/mariadb:{}",
         version="11.8",
         port=3306,
         url="mysql://app:{}@{}:3306/app",
@@ -127,7 +146,7 @@ ENGINES = {
     ),
     "valkey": DatabaseEngine(
         title="Valkey",
-        image="docker.io/valkey/valkey:{}-trixie",
+        image="docker.io/valkey/valkey:{}",
         version="9.0",
         port=6379,
         url="redis://default:{}@{}:6379",

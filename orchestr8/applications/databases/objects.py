@@ -243,7 +243,9 @@ def _check_existing(request: DatabaseRequest, live: Document) -> None:
     if existing is None or not (request.version or request.image):
         return
     is_same_claim = existing.claim == claim_name(request.name, request.engine, _version(request))
-    if not is_same_claim or (existing.image != _image(request) and (request.image or request.engine != POSTGRES)):
+    # Release 0.2 added the distribution to the tags of MariaDB and Valkey.
+    images = [_image(request) + suffix for suffix in (("",) if request.image else ("", "-noble", "-trixie"))]
+    if not is_same_claim or (existing.image not in images and (request.image or request.engine != POSTGRES)):
         command = f"set image deploy/{name} {where} {CONTAINER}={_image(request)}"
         command = command if is_same_claim else f"database upgrade {name} {where} --to {_version(request)}"
         raise Conflict(f"database {name} exists and runs {existing.image}. To change that: orchestr8 {command}")

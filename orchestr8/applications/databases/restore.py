@@ -101,7 +101,7 @@ from (
 # Prints "PHASE ROLE ID" for each line of a dump's listing, which is "ID; CATALOG OID KIND SCHEMA NAME OWNER". A name
 # can imitate the start of an owner that contains a space, so an owner with a proxy wins. Apart from a refresh, the
 # kinds and catalogs that are named here have no expression that a restore evaluates.
-_PLAN = rf"""\set listing `cat /tmp/listing`
+_PLAN = rf"""\set listing `cat listing`
 {_WITH}, entries as (
   select n, split_part(line, ';', 1) as entry, split_part(line, ' ', 2)::oid::regclass::text as catalog,
     substring(line from '^\S+ 0 0 (.*)') as kind, line ~ '^\S+ 0 \d+ MATERIALIZED VIEW DATA ' as is_refresh, coalesce(
@@ -126,17 +126,17 @@ from entries order by n;
 # set a parameter of an extension that is not loaded yet, which takes a privilege.
 # A dump omits the owners of extensions, and no command sets them, so the catalogs are updated. The members of an
 # extension stay with the superuser.
-_STEPS = rf"""\o /tmp/tables
+_STEPS = rf"""\o tables
 {_WITH} select proxy || ' ' || replace(format('"%s"."%s"', replace(nspname, '"', '""'), replace(relname, '"', '""')),
     E'\n', '"?"')
   from objects join pg_class c on (class, id) = (c.tableoid, c.oid) join pg_namespace n on n.oid = nsp
   where relkind in ('r', 'p', 'S');
-\o /tmp/begin.sql
+\o begin.sql
 select format('alter event trigger %I disable;', evtname) from pg_event_trigger;
 select format('alter database %I connection limit -1;', current_database());
 {_WITH} select format('create role %s login %s; grant connect on database %I to %1$s;',
   proxy, case when rolbypassrls then 'bypassrls' end, current_database()) from owners;
-\o /tmp/grants.sql
+\o grants.sql
 {_WITH} select format('grant %s on schema %s to %s;', privilege, nsp::regnamespace, proxy) from needs where is_allowed
   union select format('grant references on %s to %s;', confrelid::regclass, proxy)
     from objects join pg_constraint c on (class, id) = (c.tableoid, c.oid) where contype = 'f'
@@ -159,9 +159,9 @@ select format('alter database %I connection limit -1;', current_database());
     union all select format('usage on foreign server %I', srvname) from pg_foreign_server
       where has_server_privilege(o.oid, oid, 'usage')
   ) held (privilege);
-\o /tmp/reassign.sql
+\o reassign.sql
 {_WITH} select format('reassign owned by %s to %I; drop owned by %1$s; drop role %1$s;', proxy, rolname) from owners;
-\o /tmp/end.sql
+\o end.sql
 select format($q$with changed (class, id, owner) as (
     update pg_extension e set extowner = r.oid from pg_roles r where extname = %L and rolname = %L
     returning e.tableoid, e.oid, r.oid
@@ -184,54 +184,61 @@ END { if (is_missing && is_in_function) print "A restore runs functions with an 
   "In that function, qualify the name with its schema, as in public.NAME, and try again" }
 """
 
-# Defines `copy_database`, which copies $PGDATABASE from the server in /sockets. The name is never an argument, where it
-# could pass for a connection string. The grants run twice and may fail, because their objects appear gradually.
-COPY_DATABASE = rf"""plan() {{
-  pg_restore -l "$@" /tmp/schema >/tmp/listing
-  sql -h /sockets <<'END'
+# `dump_schema` saves the schema of $PGDATABASE and the plan for restoring it in the working directory. Its arguments
+# are for pg_dump. The database's name is never an argument, where it could pass for a connection string.
+DUMP_SCHEMA = rf"""plan() {{
+  pg_restore -l "$@" schema >listing
+  sql <<'END'
 {_PLAN}END
 }}
-restore() {{
-  pg_restore --exit-on-error -d host=/tmp "$@" 2>/tmp/errors && return
+dump_schema() {{
+  case $PGDATABASE in postgres | template1) ;; *) echo --create ;; esac >create
+  pg_dump -Fc -Z0 -f schema "$@"
+  plan --section=pre-data $(cat create) >before
+  plan --section=post-data >after
+  sql <<'END'
+{_STEPS}END
+}}
+"""
+
+# `restore_database` restores the files of `dump_schema`. Its argument is `restore_data`, which reads from the server in
+# /sockets, or `true` for no data. The grants run twice and may fail, because their objects appear gradually.
+RESTORE_DATABASE = rf"""restore() {{
+  pg_restore --exit-on-error -d host=/tmp "$@" 2>errors && return
   status=$?
-  awk '{_SUMMARIZE_ERRORS}' /tmp/errors >&2
+  awk '{_SUMMARIZE_ERRORS}' errors >&2
   return $status
 }}
 restore_phase() {{
   awk -v phase="$1" '$1 == phase {{ printf "%s %s", ($2 == role ? "" : "\n" $2), $3; role = $2 }} END {{ print "" }}' \
-    "/tmp/$2" >/tmp/runs
+    "$2" >runs
   shift 2
   while read -r role entries; do
-    printf '%s\n' $entries >/tmp/entries
-    [ -z "$role" ] || restore -U "$role" -L /tmp/entries "$@" /tmp/schema
-  done </tmp/runs
+    printf '%s\n' $entries >entries
+    [ -z "$role" ] || restore -U "$role" -L entries "$@" schema
+  done <runs
 }}
 restore_data() (
   set -f
   IFS='
 '
-  {{ pg_dump -h /sockets -Fc -Z0 --section=data $(sed -n "$2" /tmp/tables) || touch /tmp/failed; }} | restore -U "$1"
-  [ ! -e /tmp/failed ]
+  {{ pg_dump -h /sockets -Fc -Z0 --section=data $(sed -n "$2" tables) || touch failed; }} | restore -U "$1"
+  [ ! -e failed ]
 )
-copy_database() {{
-  case $PGDATABASE in postgres | template1) create= ;; *) create=--create ;; esac
-  pg_dump -h /sockets -Fc -Z0 --section=pre-data --section=post-data -f /tmp/schema
-  plan --section=pre-data $create >/tmp/before
-  plan --section=post-data >/tmp/after
-  sql -h /sockets <<'END'
-{_STEPS}END
+restore_database() {{
+  create=$(cat create)
   ([ -z "$create" ] || PGDATABASE=template1; restore_phase 1 before $create)
-  restore_data postgres 's/^[^ ]* /--exclude-table=/p'
+  "$1" postgres 's/^[^ ]* /--exclude-table=/p'
   restore_phase 1 after
-  sql -f /tmp/begin.sql
-  psql -Xq -f /tmp/grants.sql 2>/dev/null
+  sql -f begin.sql
+  psql -Xq -f grants.sql 2>/dev/null
   restore_phase 2 before --no-owner
-  psql -Xq -f /tmp/grants.sql 2>/dev/null
-  for proxy in $(cut -d ' ' -f 1 /tmp/tables | sort -u); do restore_data "$proxy" "s/^$proxy /--table=/p"; done
+  psql -Xq -f grants.sql 2>/dev/null
+  for proxy in $(cut -d ' ' -f 1 tables | sort -u); do "$1" "$proxy" "s/^$proxy /--table=/p"; done
   restore_phase 2 after --no-owner
-  sql -f /tmp/reassign.sql
+  sql -f reassign.sql
   restore_phase 3 before
   restore_phase 3 after
-  sql -f /tmp/end.sql
+  sql -f end.sql
 }}
 """

@@ -13,7 +13,7 @@ from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.databases.objects import VOLUME, Database, claim_volume, server_container
 from orchestr8.applications.databases.postgres_scripts import SUPERUSER_OPTIONS
-from orchestr8.applications.databases.restore import COPY_DATABASE, OBSTACLES
+from orchestr8.applications.databases.restore import DUMP_SCHEMA, OBSTACLES, RESTORE_DATABASE
 from orchestr8.applications.databases.scratch import on_node, scratch_container, scratch_pod
 from orchestr8.applications.objects import Document
 from orchestr8.errors import BadRequest
@@ -62,8 +62,49 @@ in_each_database "$PGHOST" "$checks"
 """
 )
 
-_PREPARE = r"""trap 'exit 1' INT TERM
-fail() { echo "$1" >&2; exit 1; }
+# Prints the archive that _PREPARE restores as a trial. From version 16, a membership's grantor needs more rights.
+EXPORT_SCHEMAS = rf"""{_HELPERS}{DUMP_SCHEMA}cd "$(mktemp -d)"
+trap 'rm -rf "$PWD"' EXIT
+export_schema() (
+  cd "$(mktemp -d database.XXXXXX)"
+  printf %s "$PGDATABASE" >name
+  dump_schema --schema-only --lock-wait-timeout=30s
+)
+for_each_database "$PGHOST" export_schema
+pg_dumpall -l template1 --globals-only --no-role-passwords >roles.sql
+sed -i '/^GRANT /s/ GRANTED BY .*;$/;/' roles.sql
+cp "$PGDATA/postgresql.conf" "$PGDATA/postgresql.auto.conf" "$PGDATA/pg_hba.conf" "$PGDATA/pg_ident.conf" .
+tar -czf - .
+"""
+RECEIVE_SCHEMAS = 'file=$(mktemp); cat >"$file"; gzip -t <"$file"; mv "$file" /tmp/schemas.tgz'
+
+# Both functions take the new data directory and the directory with the old settings. An extension may need its library
+# and its settings during the restore, but its background workers must not change the copy.
+_NEW_SERVER = rf"""{_HELPERS}{RESTORE_DATABASE}cd /tmp
+fail() {{ echo "$1" >&2; exit 1; }}
+start_with_roles() {{
+  for file in postgresql.conf postgresql.auto.conf; do
+    sed -En '/^ *(shared_preload_libraries|[a-z0-9_]+\.)/p' "$2/$file" >>"$1/$file"
+  done
+  chmod 700 "$1"
+  pg_ctl start -s -w -D "$1" -l /tmp/server.log -o "-h '' -k /tmp -c fsync=off -c wal_level=minimal -c autovacuum=off \
+    -c max_wal_senders=0 -c max_wal_size=96MB -c max_locks_per_transaction=512 -c max_worker_processes=0" ||
+    fail "$(tail -n 4 /tmp/server.log)"
+  LC_ALL=C sed '1,/^ALTER ROLE postgres /{{/^CREATE ROLE postgres;$/d;}}' roles.sql | sql >/dev/null
+}}
+stop_with_settings() {{
+  cp "$2/postgresql.auto.conf" "$2/pg_ident.conf" "$2/pg_hba.conf" "$1"
+  errors=$(sql -c "select 'pg_hba.conf: ' || error from pg_hba_file_rules where error is not null")
+  [ -z "$errors" ] || fail "$errors"
+  pg_ctl stop -s -w -t 3600 -D "$1"
+  postgres -D "$1" -C port >/dev/null
+}}
+"""
+
+_PREPARE = (
+    _NEW_SERVER
+    + r"""for second in $(seq 600); do [ -e schemas.tgz ] || sleep 1; done
+[ -e schemas.tgz ] || fail "the leader did not send the database's schema"
 found=$(postgres -V | sed 's/^[^0-9]*\([0-9]*\).*/\1/')
 [ "$found" = "$VERSION" ] || fail "the image has PostgreSQL $found, not $VERSION"
 free=$(df -Pm /data | awk 'NR == 2 { print $4 }')
@@ -73,7 +114,15 @@ echo 'select name from pg_available_extensions' | postgres --single -D /data/pre
 printf '%s\n' "$EXTENSIONS" | while IFS= read -r name; do
   grep -qF "name = \"$name\"" /tmp/found || fail "the image lacks the extension $name: choose another with --image"
 done
+cd "$(mktemp -d)"
+tar -xzf /tmp/schemas.tgz
+cp -R /data/prepared /data/trial
+start_with_roles /data/trial .
+for directory in database.*; do (cd "$directory"; PGDATABASE=$(cat name); restore_database true); done
+stop_with_settings /data/trial .
+rm -rf /data/trial
 """
+)
 
 # Without a network or background workers, nothing can write to the old server.
 _SERVE_OLD = r"""chmod 700 "$PGDATA"
@@ -82,11 +131,12 @@ exec postgres -h '' -k /sockets -c hba_file=/tmp/hba.conf -c max_worker_processe
 """
 
 # The sum of the rows' hashes does not depend on their order. The columns are sorted, because a dump can reorder
-# inherited ones. The new server gets a pg_hba.conf that rejects every client, until OPEN replaces it.
+# inherited ones. Generated columns are left out, because the new version computes them, and may stem words differently.
+# The new server gets a pg_hba.conf that rejects every client, until OPEN replaces it.
 # ANALYZE evaluates index expressions as the table's owner, in a mode that cannot change roles.
 _COPY = (
-    _HELPERS
-    + COPY_DATABASE
+    _NEW_SERVER
+    + DUMP_SCHEMA
     + r"""summary=$(cat <<'END'
 set timezone = 'UTC'; set datestyle = 'ISO'; set intervalstyle = 'postgres'; set extra_float_digits = 3;
 set bytea_output = 'hex';
@@ -100,7 +150,7 @@ select format(
       coalesce(sum(('x' || left(md5(row(%s)::text), 15))::bit(60)::bigint), 0) from only %s$q$,
     format('table %I.%s: ', current_database(), c.oid::regclass),
     (select string_agg(quote_ident(attname), ',' order by attname) from pg_attribute
-      where attrelid = c.oid and attnum > 0 and not attisdropped),
+      where attrelid = c.oid and attnum > 0 and not attisdropped and attgenerated = ''),
     c.oid::regclass)
   from pg_class c join pg_namespace n on n.oid = c.relnamespace
   where relkind = 'r' and nspname !~ '^pg_' and nspname <> 'information_schema'
@@ -109,13 +159,14 @@ select format(
 END
 )
 mv /data/prepared /data/copying
-chmod 700 /data/copying
-options="-h '' -k /tmp -c fsync=off -c wal_level=minimal -c max_wal_senders=0 -c max_wal_size=96MB -c autovacuum=off"
-pg_ctl start -s -w -D /data/copying -l /tmp/server.log -o "$options -c max_locks_per_transaction=512"
+copy_database() {
+  (PGHOST=/sockets; dump_schema --section=pre-data --section=post-data)
+  restore_database restore_data
+}
 until pg_isready -q -h /sockets; do sleep 0.1; done
 in_each_database /sockets "$summary" >/tmp/old &
 pg_dumpall -h /sockets -l template1 --globals-only >/tmp/roles.sql
-LC_ALL=C sed '1,/^ALTER ROLE postgres /{/^CREATE ROLE postgres;$/d;}' /tmp/roles.sql | sql >/dev/null
+start_with_roles /data/copying /old/postgres
 for_each_database /sockets copy_database
 in_each_database /tmp "$summary" >/tmp/new
 wait $!
@@ -125,10 +176,7 @@ if [ "$(md5sum </tmp/old)" != "$(md5sum </tmp/new)" ]; then
   exit 1
 fi
 in_each_database /tmp analyze
-cp /old/postgres/postgresql.auto.conf /old/postgres/pg_ident.conf /old/postgres/pg_hba.conf /data/copying
-errors=$(sql -c "select 'pg_hba.conf: ' || error from pg_hba_file_rules where error is not null")
-[ -z "$errors" ] || { echo "$errors" >&2; exit 1; }
-pg_ctl stop -s -w -t 3600 -D /data/copying
+stop_with_settings /data/copying /old/postgres
 mv /data/copying/pg_hba.conf /data/copying/pg_hba.open
 printf '%s\n' 'local all all reject' 'host all all all reject' >/data/copying/pg_hba.conf
 mv /data/copying "$PGDATA"
@@ -210,7 +258,7 @@ def new_claim(old: Document, name: str, storage_class: str, facts: ServerFacts) 
 def prepare_pod(
     deployment: Document, name: str, owner: Document, new: Database, version: int, facts: ServerFacts, node: str
 ) -> Document:
-    """Return the pod that pulls and checks the image, and initializes the new claim, while the old server runs."""
+    """Return the pod that checks the image, tries the schema and initializes the new claim, before the stop."""
     container = scratch_container(deployment, _ENGINE, "prepare", new.image, _PREPARE)
     extensions = "\n".join(facts.extensions or ("plpgsql",)).replace("$", "$$")
     values = {"VERSION": version, "NEEDED_MIB": facts.needed_bytes >> 20, "EXTENSIONS": extensions}

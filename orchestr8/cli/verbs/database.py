@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import click
@@ -20,6 +21,7 @@ from orchestr8.applications.databases.objects import (
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.databases import backups
 from orchestr8.cli.databases.creation import create_database
+from orchestr8.cli.databases.dumps import DumpTransfer
 from orchestr8.cli.databases.lookup import DATABASES_PATH, check_name, find_database, workloads_using
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.display import output
@@ -124,7 +126,7 @@ database.add_command(backups.restore)
     epilog="""\b
 Examples:
   orchestr8 database shell db
-  orchestr8 database shell db < dump.sql
+  orchestr8 database shell db < query.sql
   orchestr8 database shell db --admin -- -c 'create extension vector'
 """
 )
@@ -133,7 +135,7 @@ Examples:
 @click.option("--admin", is_flag=True, help="Connect as the superuser instead of the application's user.")
 @with_cluster
 def shell(cluster: Cluster, name: str, arguments: tuple[str, ...], admin: bool) -> None:
-    """Run psql, mariadb or valkey-cli in the database's pod."""
+    """Run psql, mariadb or valkey-cli in the database's pod. With redirected input, it fails if a statement fails."""
     engine = find_database(cluster, name).engine
     pod = ResourceRef(cluster.find("pods"), _wait_for_pod(cluster, name))
     command = ["sh", "-c", engine.admin_client if admin else engine.client, "sh", *arguments]
@@ -142,18 +144,52 @@ def shell(cluster: Cluster, name: str, arguments: tuple[str, ...], admin: bool) 
     raise SystemExit(attach_terminal(Channels(cluster.api, path), with_stdin=True, tty=tty))
 
 
+@database.command("import", epilog="\b\nExamples:\n  orchestr8 database import db dump.sql.gz\n")
+@_NAME_ARGUMENT
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.option("--replace", is_flag=True, help="Discard the database's present contents if the import succeeds.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_cluster
+def import_(cluster: Cluster, name: str, file: Path, replace: bool, yes: bool) -> None:
+    """Import a dump from pg_dump, mariadb-dump or mysqldump.
+
+    The import takes a restore point and runs as the application's user. If a statement fails, nothing changes.
+    """
+    if not file.is_file():
+        raise click.UsageError("FILE is read twice, so it cannot be a pipe: save the dump first")
+    transfer = DumpTransfer(cluster, find_database(cluster, name), _wait_for_pod(cluster, name))
+    transfer.import_dump(file, replace=replace, yes=yes)
+
+
+@database.command(epilog="\b\nExamples:\n  orchestr8 database export db -o dump.sql.gz\n")
+@_NAME_ARGUMENT
+@click.option("-o", "--output", "file", type=click.Path(path_type=Path), help="File; default: standard output.")
+@with_cluster
+def export(cluster: Cluster, name: str, file: Path | None) -> None:
+    """Write a consistent dump of a database.
+
+    A file named *.gz is compressed, and one named *.dump has PostgreSQL's custom format.
+    """
+    if file is not None and file.exists():
+        raise click.UsageError(f"--output: {file} already exists: choose another name")
+    DumpTransfer(cluster, find_database(cluster, name), _wait_for_pod(cluster, name)).export_dump(file)
+
+
 @database.command(epilog="\b\nExamples:\n  orchestr8 database upgrade db --to 18\n")
 @_NAME_ARGUMENT
 @click.option("--to", "version", type=int, required=True, metavar="VERSION", help="The new major version.")
 @click.option("--image", default="", metavar="IMAGE", help="Use this image instead of the official one.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
 @with_cluster
-def upgrade(cluster: Cluster, name: str, version: int, image: str) -> None:
+def upgrade(cluster: Cluster, name: str, version: int, image: str, yes: bool) -> None:
     """Upgrade PostgreSQL to a new major version.
 
     The cluster holds the requests to the namespace's sites, stops the database, copies its data into a new claim,
     compares the copy, and switches to it. The old claim goes to the trash. After a failure, the old version continues.
     """
     find_database(cluster, name)
+    if not yes and sys.stdin.isatty():
+        confirm(f"Database {name} is down while its data is copied. Upgrade it?")
     path = f"{DATABASES_PATH}/{cluster.namespace}/{name}/upgrade"
     try:
         run_with_progress(cluster, path, {"version": version, "image": image}, "")

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from orchestr8.api.well_known import RESTARTED_AT
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
 from orchestr8.cli.app_releases import check_no_release
@@ -32,7 +33,6 @@ from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.rollback import roll_back_with_data
 from orchestr8.errors import BadRequest, NotFound
 
-_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 with_data_option = click.option(
     "--with-data",
     is_flag=True,
@@ -161,7 +161,7 @@ def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, *
 def restart(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
     """Replace all pods with a rolling update."""
     now = cluster.clock.now().astimezone().isoformat(timespec="seconds")
-    change = {"spec": {"template": {"metadata": {"annotations": {_RESTARTED_AT: now}}}}}
+    change = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: now}}}}}
     _patch(cluster, what, selection, change, "restarted")
 
 

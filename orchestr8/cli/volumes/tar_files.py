@@ -53,7 +53,7 @@ class LocalArchive:
             return
         digest = hashlib.sha256()
         length_bytes = remaining = self.size_bytes - END_BYTES
-        with self._open() as source:
+        with open_decompressed(self._path) as source:
             while remaining and (chunk := source.read(min(remaining, _CHUNK_BYTES))):
                 digest.update(chunk)
                 remaining -= len(chunk)
@@ -62,7 +62,7 @@ class LocalArchive:
 
     def _measure_tar(self) -> int:
         """Return the length up to the end marker. tar itself would accept a file that is cut off between members."""
-        with self._open() as source:
+        with open_decompressed(self._path) as source:
             with tarfile.open(fileobj=source, mode="r:") as tar:
                 while tar.next() is not None:
                     tar.members.clear()  # type: ignore[attr-defined]  # there may be millions
@@ -80,12 +80,13 @@ class LocalArchive:
         return end + _END_OF_TAR
 
     def _read(self) -> Iterator[bytes]:
-        with self._open() as source:
+        with open_decompressed(self._path) as source:
             while chunk := source.read(_CHUNK_BYTES):
                 yield chunk
 
-    def _open(self) -> io.BufferedIOBase:
-        with self._path.open("rb") as source:
-            start = source.read(8)
-        opener = next((each for magic, each in _DECOMPRESSORS.items() if start.startswith(magic)), None)
-        return opener(self._path) if opener is not None else self._path.open("rb")
+
+def open_decompressed(path: Path) -> io.BufferedIOBase:
+    with path.open("rb") as source:
+        start = source.read(8)
+    opener = next((each for magic, each in _DECOMPRESSORS.items() if start.startswith(magic)), None)
+    return opener(path) if opener is not None else path.open("rb")

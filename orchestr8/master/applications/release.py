@@ -30,7 +30,7 @@ from orchestr8.master.applications import command, followers, rollout
 from orchestr8.master.applications.claims import create_with_data
 from orchestr8.master.applications.facts import warn_about_unapplied_values
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
-from orchestr8.master.applications.planners.database import warn_about_database
+from orchestr8.master.applications.planners.database import restart_clients, warn_about_database
 from orchestr8.master.applications.planners.selection import planner_for
 from orchestr8.master.applications.pods import Workload, find_workload
 from orchestr8.master.applications.preparation import prepare_release
@@ -183,6 +183,7 @@ class _Release:
         for each in plan.workloads:
             self._waiter.report(self._describe(each, ready[each.key]))
         for database in state.databases:
+            await restart_clients(session, database.name, state)
             await warn_about_database(session, database.name, state)
         main = ready.get(plan.main_key)
         if isinstance(main, Deployment) and not main.spec.replicas:

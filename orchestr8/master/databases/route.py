@@ -5,6 +5,7 @@ POST databases/NS[?dryRun=All]   DatabaseRequest    start its release, for clien
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
 GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
 POST databases/NS/NAME/restore-plan, .../restore    plan a DatabaseRestoreRequest; start it for another major version
+POST databases/NS/NAME/restore-point                {id}, which is empty if the database's volume has no snapshots
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
 from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Response, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -35,10 +37,17 @@ from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.recovery.history import database_claims, read_history
+from orchestr8.master.storage.rollback.claims import (
+    create_snapshots,
+    describe_failures,
+    list_snapshots,
+    snapshot_claims,
+)
+from orchestr8.master.storage.rollback.notes import build_note, fingerprint
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 
-_NEWEST_VERSION = 99
+_NEWEST_VERSION, _SNAPSHOT_SECONDS = 99, 15.0
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -66,15 +75,12 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             )
             call.require(operation_permission("create", namespace), explanation)
             await deps.store.read_barrier()
-            return _answer_backups(deps, call, namespace, _find(deps, namespace, name))
+            return _answer_backups(deps, call, namespace, _find_database(deps, namespace, name)[1])
+        case "POST", [namespace, name, "restore-point"]:
+            call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
+            await deps.store.read_barrier()
+            return json_response({"id": await _take_restore_point(deps, *_find_database(deps, namespace, name))})
     raise NotFound(NO_SUCH_RESOURCE)
-
-
-def _find(deps: ApiDeps, namespace: str, name: str) -> objects.Database:
-    deployment = deps.store.view().get(Deployment, namespace, name)
-    if deployment is None or (database := objects.Database.of(codec.to_builtins(deployment))) is None:
-        raise NotFound(f"there is no database {name} in namespace {namespace}")
-    return database
 
 
 def _answer_backups(deps: ApiDeps, call: Call, namespace: str, database: objects.Database) -> AnyResponse:
@@ -129,12 +135,35 @@ async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -
     return json_response({"steps": [{"action": "create", "object": each} for each in created]})
 
 
+def _find_database(deps: ApiDeps, namespace: str, name: str) -> tuple[Deployment, objects.Database]:
+    deployment = deps.store.view().get(Deployment, namespace, name)
+    if deployment is None or (database := objects.Database.of(codec.to_builtins(deployment))) is None:
+        raise NotFound(f"there is no database {name} in namespace {namespace}")
+    return deployment, database
+
+
+async def _take_restore_point(deps: ApiDeps, deployment: Deployment, database: objects.Database) -> str:
+    """Snapshot only the database's claim, so that undoing an import keeps the namespace's other data."""
+    view = deps.store.view()
+    claims, _ = snapshot_claims(view, deployment.metadata.namespace)
+    if not (own := [each for each in claims if each.claim.metadata.name == database.claim]):
+        return ""
+    with extend_deadline(2 * _SNAPSHOT_SECONDS):
+        held, _ = await list_snapshots(deps, own, _SNAPSHOT_SECONDS)
+        # Without the other workloads' images, no deploy shares this point, whose rollback would undo the import.
+        note = build_note(view, deployment, deps.clock.now(), held.values()) | {"images": fingerprint(deployment)}
+        point, failures = await create_snapshots(deps, own, note, _SNAPSHOT_SECONDS)
+    if failures:
+        raise BadRequest(f"cannot take a restore point: {describe_failures(failures)}")
+    return point
+
+
 def _upgrade(deps: ApiDeps, call: Call, namespace: str, name: str, parameters: UpgradeParameters) -> AnyResponse:
     def is_same(other: OperationSpec) -> bool:
         """The claim differs if the running upgrade has switched already."""
         return replace(other, parameters=other.parameters | {"claim": spec.parameters["claim"]}) == spec
 
-    database = _find(deps, namespace, name)
+    _, database = _find_database(deps, namespace, name)
     if database.engine_name != POSTGRES:
         raise BadRequest(
             f"only PostgreSQL needs this command. Back up {name}, read {database.engine.title}'s upgrade notes, and "

@@ -23,11 +23,12 @@ from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import scratch
-from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessOutput
+from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessInput, ProcessOutput
 from orchestr8.util.names import is_generated_for
 
 _WRITE_ATTEMPTS = 10
-_EXEC_SECONDS, _OUTPUT_BYTES, _ERROR_CHARS = 60.0, 1 << 20, 300
+_EXEC_SECONDS, _OUTPUT_BYTES, _ERROR_CHARS = 300.0, 16 << 20, 300
+_CHUNK_BYTES = 32 << 10
 
 
 class UpgradeSession:
@@ -95,16 +96,19 @@ class UpgradeSession:
         permission = Attributes("create", "", "pods", subresource="exec", namespace=self.namespace)
         authorization.check(self.run.requester, permission, self.deps.store.view())
 
-    async def execute(self, pod: Pod, script: str) -> str:
-        """Run a script in the server's container, and return its output. Raises Unavailable or OperationFailed."""
+    async def execute(self, pod: Pod, script: str, container: str = CONTAINER, stdin: bytes = b"") -> bytes:
+        """Run a script in a container, and return its output. Raises Unavailable or OperationFailed."""
         if self.deps.audit is not None:
             self.deps.audit.record(self._audit_entry(pod))
-        params = ExecParams(
-            uid=pod.metadata.uid, container=CONTAINER, command=("sh", "-ec", script), stdout=True, stderr=True
-        )
+        uid, command = pod.metadata.uid, ("sh", "-ec", script)
+        params = ExecParams(uid=uid, container=container, command=command, stdin=bool(stdin), stdout=True, stderr=True)
         message, output = ProcessOutput(), {"stdout": bytearray(), "stderr": bytearray()}
         with trio.move_on_after(_EXEC_SECONDS), suppress(trio.EndOfChannel):
             async with POD_EXEC.open_on(self.deps.sessions, pod.spec.node_name or "", params) as stream:
+                for start in range(0, len(stdin), _CHUNK_BYTES):
+                    await stream.send(ProcessInput("stdin", stdin[start : start + _CHUNK_BYTES]))
+                if stdin:
+                    await stream.send(ProcessInput(stdin_closed=True))
                 while (message := await stream.receive()).channel and len(output[message.channel]) < _OUTPUT_BYTES:
                     output[message.channel] += message.data or b""
         if message.exit_code is None:
@@ -112,7 +116,7 @@ class UpgradeSession:
         if message.exit_code:
             reason = output["stderr"].decode(errors="replace").strip()[-_ERROR_CHARS:]
             raise OperationFailed(f"a command in pod {pod.metadata.name} failed: {reason}")
-        return output["stdout"].decode(errors="replace")
+        return bytes(output["stdout"])
 
     def _audit_entry(self, pod: Pod) -> AuditEntry:
         return AuditEntry(

@@ -40,7 +40,7 @@ from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
 _CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim, for a leader of an earlier release
-_STOP_SECONDS, _START_SECONDS = 120.0, 300.0
+_STOP_SECONDS, _START_SECONDS, _RESEND_SECONDS = 120.0, 300.0, 5.0
 
 
 class UpgradeParameters(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -143,7 +143,7 @@ class _Upgrade:
             )
         session.check_may_execute()  # only now, because a later refusal would leave the new server closed
         self._run.progress.step("checking the database")
-        facts = objects.ServerFacts.parse(await session.execute(pod, objects.INSPECT))
+        facts = objects.ServerFacts.parse((await session.execute(pod, objects.INSPECT)).decode(errors="replace"))
         if facts.version == self._version:
             self._run.print(RESULT, f"{old.name} already runs PostgreSQL {facts.version}, from {old.image}.")
             await self._run.succeed({})
@@ -183,11 +183,25 @@ class _Upgrade:
 
     async def _prepare(self) -> None:
         session, state = self._session, self._state
+        server = await self._wait_for_server(state.old, "reading the schema", fails_fast=False)
+        schemas = await session.execute(server, objects.EXPORT_SCHEMAS)
+
+        async def send_schemas() -> None:
+            nonlocal schemas
+            running = session.deps.store.view().get(Pod, session.namespace, name)
+            if schemas and running is not None and running.status.phase == "Running":
+                try:
+                    await session.execute(running, objects.RECEIVE_SCHEMAS, "prepare", schemas)
+                    schemas = b""
+                except Orchestr8Error:  # the pod may have finished with an earlier leader's copy, or it will time out
+                    await trio.sleep(_RESEND_SECONDS)
+            await session.pause()
+
         await session.create(state.claim)
         await self._check_own(PersistentVolumeClaim, state.new.claim)
         name, deployment = session.pod_name("prepare"), await self._deployment()
         pod = objects.prepare_pod(deployment, name, session.owner, state.new, self._version, state.facts, state.node)
-        await self._run_pod(pod, f"checking {state.new.image} and the free space")
+        await self._run_pod(pod, f"checking {state.new.image}, the free space and the schema", send_schemas)
         await self._save(stage=_Stage.PREPARED)
 
     async def _switch(self) -> None:
@@ -199,7 +213,7 @@ class _Upgrade:
             name, state = session.pod_name("copy"), self._state
             await self._check_own(PersistentVolumeClaim, state.new.claim)
             pod = objects.copy_pod(await self._deployment(), name, session.owner, state.old, state.new)
-            await self._run_pod(pod, "copying and comparing the data")
+            await self._run_pod(pod, "copying and comparing the data", session.pause)
             self._run.print(NOTE, "The copy matches the original.")
             await self._save(stage=_Stage.COPIED)
         if self._state.stage < _Stage.OPENING:
@@ -290,13 +304,13 @@ class _Upgrade:
             await self._session.pause()
         return pod
 
-    async def _run_pod(self, pod: Document, step: str) -> None:
+    async def _run_pod(self, pod: Document, step: str, pause: Callable[[], Awaitable[None]]) -> None:
         session = self._session
         self._run.progress.step(step)
         await session.create(pod)
         await self._check_own(Pod, pod["metadata"]["name"])
         with _quoting_log():
-            await scratch.wait_for_success(session.deps, session.namespace, pod["metadata"]["name"], session.pause)
+            await scratch.wait_for_success(session.deps, session.namespace, pod["metadata"]["name"], pause)
 
     async def _delete_pod(self, step: str) -> None:
         session = self._session

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any
 
@@ -23,7 +23,8 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL, DATABASE_URL
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
@@ -87,6 +88,7 @@ def explain_application(
     subjects = dict.fromkeys(FAILOVER_REASONS, claims) | dict.fromkeys(_CLAIM_REASONS, used)
     subjects |= {reason: set() for reason in (STOPPED_BY_RELEASE, *WRITE_FAILURE_REASONS)}  # the cluster's list may lag
     subjects[SITE_DOWN] = found.subjects | set(map(_subject, ingresses_of(view, namespace, parts)))
+    found.lines += _describe_databases(view, namespace, pods)
     rejected = (problem for part in parts for problem in failed_writes(view, now, within=part))
     listed = (each for each in known if each.hurts in subjects.get(each.reason, found.subjects) and not each.pods)
     current = (*workload_problems(view, pods, now), *pod_replication_warnings(view, pods, now))
@@ -168,6 +170,22 @@ def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
         found.lines.append(f"{name} {state}{paused}.")
     found.subjects.update(owner_chain(view, workload)[: 2 if workload.kind == "ReplicaSet" else 1])
     found.pods.update((pod.metadata.name, pod) for pod in pods)
+
+
+def _describe_databases(view: View, namespace: str, pods: Iterable[Pod]) -> Iterator[str]:
+    """Name the pods' databases that do not serve. A pod often stays ready without its database."""
+    sources = (each.value_from for pod in pods for container in pod.spec.containers for each in container.env)
+    keys = (each.secret_key_ref for each in sources if each is not None)
+    for name in sorted({each.name or "" for each in keys if each and each.key == DATABASE_URL and not each.optional}):
+        secret, server = view.stored("Secret", namespace, name), view.get(Deployment, namespace, name)
+        if secret is not None and DATABASE_LABEL not in secret.obj.metadata.labels:
+            continue
+        if server is None:
+            yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
+            yield f"next:  orchestr8 database create ENGINE {name} -n {namespace} --deleted-data restore"
+        elif DATABASE_LABEL in server.metadata.labels and not server.status.ready_replicas:
+            yield f"The pods use the database {name}, which is not ready."
+            yield f"next:  orchestr8 why deploy/{name} -n {namespace}"
 
 
 def _inspect_namespace(namespace: Namespace, found: _Findings) -> None:

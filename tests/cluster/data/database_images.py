@@ -1,7 +1,7 @@
 """Stand-ins for the official database images, which the tests cannot pull.
 
-They have real servers from Debian and conda-forge, the user 999 and BusyBox, which is all that `orchestr8 database`
-needs of an image.
+They have real servers from Debian and conda-forge. Like the official images, they have the user 999, dash, mawk, a
+UTF-8 locale, time zones, a VOLUME and, for psql, the pager less. The other tools are BusyBox's.
 """
 
 from __future__ import annotations
@@ -24,14 +24,28 @@ Files = dict[str, tuple[bytes, int]]
 _ROOT = Path(__file__).parents[3]
 _REGISTRY = container("")["image"].partition("/")[0]
 _POSTGRES_PROGRAMS = (
-    *("postgres", "initdb", "pg_ctl", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_isready"),
-    *("pg_waldump", "pgbench"),
+    "postgres",
+    "initdb",
+    "pg_ctl",
+    "psql",
+    "pg_dump",
+    "pg_dumpall",
+    "pg_restore",
+    "pg_isready",
+    "pg_waldump",
+    "pgbench",
 )
-_POSTGRES_MODULES = ("plpgsql.so", "dict_snowball.so", "citext.so", "utf8_and_iso8859_1.so")
+_EXTENSIONS = ("plpgsql", "citext", "cube", "earthdistance")
+_POSTGRES_MODULES = tuple(
+    f"{each}.so" for each in (*_EXTENSIONS, "auto_explain", "dict_snowball", "utf8_and_iso8859_1")
+)
+_VOLUMES = {"postgres": ["/var/lib/postgresql"], "mariadb": ["/var/lib/mysql"], "valkey": []}
 _MARIADB_PROGRAMS = (
     "mariadb",
     "mariadb-admin",
     "mariadb-check",
+    "mariadb-dump",
+    "mariadb-tzinfo-to-sql",
     "mariadb-upgrade",
     "mariadb-install-db",
     "my_print_defaults",
@@ -60,7 +74,15 @@ def build(name: str) -> images.Image:
     base = images.busybox_files()
     user = "mysql" if engine == "mariadb" else engine
     files["etc/passwd"] = (base["etc/passwd"][0] + f"{user}:x:999:999::/tmp:/bin/sh\n".encode(), 0o644)
-    return images.build(engine, tag, base | files, cmd=["sh", "-ec", _SITE], env=[f"PATH=/bin:{path}"])
+    if name == f"postgres:{OLD_POSTGRES}":  # lets a test choose a setting with which only the old version starts
+        files["etc/group"] = (base["etc/group"][0] + b"postgres:x:999:\n", 0o644)
+    tools = {"sh": "dash", "awk": "mawk"} | ({"less": "less"} if engine == "postgres" else {})
+    zones = (Path("/usr/share/zoneinfo", each) for each in ("UTC", "Europe/Berlin"))
+    programs = _with_libraries([Path("/usr/bin", each) for each in tools.values()])
+    files |= _read([*programs, *zones, *Path("/usr/lib/locale/C.utf8").rglob("*")])
+    files |= {f"usr/local/bin/{name}": files.pop(f"usr/bin/{each}") for name, each in tools.items()}
+    env = [f"PATH=/usr/local/bin:/bin:{path}", "LANG=C.UTF-8", "PAGER=less"]
+    return images.build(engine, tag, base | files, cmd=["/bin/sh", "-ec", _SITE], env=env, volumes=_VOLUMES[engine])
 
 
 def _postgres(version: int) -> tuple[Files, str]:
@@ -73,8 +95,7 @@ def _postgres(version: int) -> tuple[Files, str]:
         root, modules = (_ROOT / ".tmp/postgresql").resolve(), _POSTGRES_MODULES
         patterns = (
             "*.*",
-            "extension/citext*",
-            "extension/plpgsql*",
+            *(f"extension/{each}*" for each in _EXTENSIONS),
             "timezonesets/*",
             "tsearch_data/*",
             "zoneinfo/UTC",

@@ -117,14 +117,22 @@ def test_failures_and_a_new_leader_lose_no_acknowledged_row(cluster: Cluster, sp
     shop.fail_upgrade("the image lacks the extension pgcrypto")
     assert server() == first
 
-    # The new server computes another value for this column, which only the comparison can notice.
+    shop.sql("drop extension pgcrypto")
+    shop.sql("alter system set shared_preload_libraries = pgcrypto", admin=True)
+    shop.fail_upgrade('could not access file "pgcrypto"')
+    assert server() == first
+    shop.sql("alter system reset shared_preload_libraries", admin=True)
+
+    # On the new server, this constraint changes a row that has been copied, which only the comparison can notice.
     shop.sql(
-        "drop extension pgcrypto; create table differs (x bool generated always as (is_new()) stored); "
-        "insert into differs default values"
+        """create table differs as select false as x;
+        create function change() returns bool language sql
+          as $$ update public.differs set x = public.is_new() returning true $$;
+        create table later (x int check (change())); insert into later values (1)"""
     )
     shop.fail_upgrade("the copy differs from the original: table app.public.differs: 1 rows")
 
-    shop.sql(f"drop table differs; {_SLOW_ROW.format(600)}")
+    shop.sql(f"drop table differs, later; {_SLOW_ROW.format(600)}")
     with shop.copying() as (process, operation):
         shop.run("rollout", "cancel", operation)
         assert "was cancelled" in process.communicate(timeout=120)[0]
@@ -132,11 +140,11 @@ def test_failures_and_a_new_leader_lose_no_acknowledged_row(cluster: Cluster, sp
 
     # This setting is carried over, so the new server fails only after the Deployment has been switched.
     shop.sql("drop table slow")
-    shop.sql("alter system set shared_preload_libraries = pgcrypto", admin=True)
-    shop.fail_upgrade('could not access file "pgcrypto"')
+    shop.sql("alter system set unix_socket_group = postgres", admin=True)
+    shop.fail_upgrade('group "postgres" does not exist')
     assert NEW_CLAIM not in shop.trash()
 
-    shop.sql("alter system reset shared_preload_libraries", admin=True)
+    shop.sql("alter system reset unix_socket_group", admin=True)
     shop.sql(_SLOW_ROW.format(5))
     shop.sql('create database "other db"')
     shop.sql("alter system set work_mem = '5MB'", admin=True)

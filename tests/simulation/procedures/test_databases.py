@@ -6,6 +6,7 @@ import json
 
 import yaml
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.master.apiserver.handler import ApiHandler
@@ -26,7 +27,10 @@ async def test_deleted_database_returns_with_its_data_and_a_new_password(tmp_pat
         assert "NOT backed up" in first and "has no snapshots" in first and "password" not in first
         await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --database db")
         volume = cluster.storage.volume("db-postgres17").metadata.name
+        assert "database" not in await cluster.run("why deploy/web")
         await cluster.run("database delete db --yes")
+        assert "the database db, which does not exist" in await cluster.run("why deploy/web")
+        old_pods = {each.metadata.uid for each in cluster.view.list(Pod, "default")}
         await cluster.set_backup_target()
 
         assert "--version 17 --deleted-data restore" in await cluster.fail(CREATE, 2)
@@ -36,7 +40,10 @@ async def test_deleted_database_returns_with_its_data_and_a_new_password(tmp_pat
         assert len({next(yaml.safe_load_all(each))["data"]["DATABASE_PASSWORD"] for each in printed}) == 2
 
         second = await output_of(f"{CREATE} --version 17 --deleted-data restore")
-        assert "have the old one: deployment/web" in second and "NOT backed up" not in second
+        assert "deployment.apps/web restarted" in second and "NOT backed up" not in second
+        await cluster.run("rollout status deploy/web")
+        serving = [each.metadata for each in cluster.view.list(Pod, "default") if not each.metadata.deletion_timestamp]
+        assert len(serving) == 2 and old_pods.isdisjoint(each.uid for each in serving)
         assert cluster.storage.volume("db-postgres17").metadata.name == volume
         assert len((await cluster.run(f"{CREATE} -o name")).splitlines()) == 5
 

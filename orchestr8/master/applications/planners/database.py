@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage.volume import LOCAL_CLASS
+from orchestr8.api.well_known import RESTARTED_AT
 from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import database_objects, object_names
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, object_key
 from orchestr8.applications.update import CLAIM
+from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.followers import other_workloads
 from orchestr8.master.applications.planners.base import Planner, PlannerInputs
 from orchestr8.master.applications.requester import RequesterApi
@@ -51,15 +54,27 @@ async def with_databases(api: RequesterApi, plan: ReleasePlan, inputs: PlannerIn
     return plan
 
 
+async def restart_clients(session: ReleaseSession, name: str, state: ReleaseState) -> None:
+    """Restart the workloads that still have the password of a deleted database of this name."""
+    started = str(session.run.operation.obj.metadata.creation_timestamp)  # so that a new leader restarts nothing twice
+    patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: started}}}}}
+    for each in await other_workloads(session) if ("Secret", name) in state.created else ():
+        if (key := object_key(each)) in state.restarted or key[0] == "CronJob":
+            continue
+        for client in databases.clients_of(name, [each]):
+            try:
+                await session.client.request("PATCH", session.target(*key), patch, MERGE_PATCH)
+                session.print_change(key, "restarted, because the password is new")
+            except RequestRejected as error:
+                command = f"orchestr8 rollout restart {client} -n {session.namespace}"
+                session.warn(f"{client} still has the old password: {error.message}. To restart it: {command}")
+
+
 async def warn_about_database(session: ReleaseSession, name: str, state: ReleaseState) -> None:
     """Say how well a ready database is protected. A project says so only once, and its previews never."""
     deployment, namespace = await session.find("Deployment", name), session.namespace
     if deployment is None or (database := databases.Database.of(deployment)) is None:
         return
-    if ("Secret", name) in state.created:
-        running = (each for each in await other_workloads(session) if object_key(each) not in state.restarted)
-        if clients := " ".join(databases.clients_of(name, running)):
-            session.warn(f"the password is new, so restart the workloads that have the old one: {clients}")
     if state.project and (("Deployment", name) not in state.created or find_production(session.view, namespace)):
         return
     if read_target(session.view) is None:

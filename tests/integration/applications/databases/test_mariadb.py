@@ -62,3 +62,14 @@ def test_root_never_opens_a_view(tmp_path: Path, tmp_path_factory: pytest.TempPa
     table.unlink()
     result = container.run(_ENGINE.check)
     assert result.returncode != 0 and "\nERROR " in result.stderr, result.stderr
+
+
+@pytest.mark.slow
+def test_existing_data_gets_time_zones(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    image = Image("mariadb:1", tmp_path_factory.mktemp("image"))
+    container = Container(image, data=new_volume(tmp_path))
+    for mode, expected in ((0o600, "NULL"), (0o755, "2026-07-01 14:00:00")):
+        (image.root / "usr/bin/mariadb-tzinfo-to-sql").chmod(mode)
+        with container.serving():
+            query = "select convert_tz('2026-07-01 12:00', 'UTC', 'Europe/Berlin')"
+            assert container.output(_ENGINE.client, "-Ne", query) == expected

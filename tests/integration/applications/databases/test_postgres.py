@@ -188,13 +188,19 @@ class Database:
     def inspect(self) -> upgrade.ServerFacts:
         return upgrade.ServerFacts.parse(self.container.output(upgrade.INSPECT))
 
-    def copy(self, version: int = NEW_POSTGRES) -> subprocess.CompletedProcess[str]:
+    def prepare(self, data: Path, version: int = NEW_POSTGRES) -> subprocess.CompletedProcess[str]:
+        container = Container(self._images[version], data=data)
+        schemas = subprocess.check_output(self.container.command(upgrade.EXPORT_SCHEMAS))
+        subprocess.run(container.command(upgrade.RECEIVE_SCHEMAS), input=schemas, check=True)
+        return container.run(upgrade._PREPARE, VERSION=str(version), NEEDED_MIB="1", EXTENSIONS="plpgsql")
+
+    def copy(self, version: int = NEW_POSTGRES, *, passes_trial: bool = True) -> subprocess.CompletedProcess[str]:
         """Run the upgrade's pods, and start the new server if they succeed."""
-        self.servers.close()
         image, old, sockets = self._images[version], self._data, new_volume(self.directory)
         self._data = new_volume(self.directory)
-        settings = {"VERSION": str(version), "NEEDED_MIB": "1", "EXTENSIONS": "plpgsql"}
-        Container(image, data=self._data).output(upgrade._PREPARE, **settings)
+        trial = self.prepare(self._data, version)
+        assert (trial.returncode == 0) == passes_trial, trial.stderr
+        self.servers.close()
         with Container(self._images[OLD_POSTGRES], data=old, sockets=sockets).running(upgrade._SERVE_OLD):
             result = Container(image, data=self._data, old=old, sockets=sockets).run(upgrade._COPY)
         if result.returncode == 0:
@@ -253,14 +259,14 @@ def test_copy_runs_no_code_of_the_application_as_the_superuser(database: Databas
     database.sql("alter extension citext update; drop extension citext")
 
 
-def test_failed_restore_ends_with_the_error_and_its_fix(database: Database) -> None:
+def test_failed_trial_of_the_schema_ends_with_the_error_and_its_fix(database: Database) -> None:
     columns = ", ".join(f"column_{number} text" for number in range(200))
     database.sql(
         f"""create function norm(t text) returns text language sql immutable as $$ select lower(t) $$;
         create function slug(t text) returns text language sql immutable as $$ select norm(t) $$;
         create table orders (title text, name text generated always as (slug(title)) stored, {columns})"""
     )
-    result = database.copy()
+    result = database.prepare(new_volume(database.directory))
     quoted = "\n".join(result.stderr[-2048:].splitlines()[-scratch._LOG_LINES :])
     assert result.returncode != 0
     for words in ("ERROR:  function norm(text) does not exist", '"slug"', "public.orders", "with its schema"):
@@ -281,6 +287,23 @@ def test_copy_keeps_objects_owners_and_privileges(database: Database, version: i
     assert database.sql("select count, has_table_privilege('frozen', 'insert') from titles") == "1|f"
     assert database.sql("select * from readers") == "app"
     assert database.sql(_EXTENSION_OWNERS) == owners == "citext|app|app|postgres"
+
+
+@pytest.mark.slow
+def test_copy_recomputes_generated_columns_and_preloads_libraries(database: Database) -> None:
+    database.sql("alter system set shared_preload_libraries = auto_explain", admin=True)
+    database.servers.close()
+    database.servers.enter_context(database.container.serving())
+    database.sql(
+        """create table t (
+          body text check (current_setting('auto_explain.log_format') = 'text'),
+          search tsvector generated always as (to_tsvector('english', body)) stored
+        ); insert into t values ('added')"""
+    )
+    assert database.sql("select search from t") == "'ad':1"
+    result = database.copy()
+    assert result.returncode == 0, result.stderr
+    assert database.sql("select search, current_setting('auto_explain.log_format') from t") == "'add':1|text"
 
 
 def test_objects_that_cannot_be_copied_safely_are_refused(database: Database) -> None:
@@ -309,5 +332,5 @@ def test_objects_that_cannot_be_copied_safely_are_refused(database: Database) ->
     ):
         assert re.search(words, obstacles), obstacles
     # The application can still change the database after the check, so the copy must not rely on it.
-    assert database.copy().returncode != 0
+    assert database.copy(passes_trial=False).returncode != 0
     assert escapes(database.directory) == []

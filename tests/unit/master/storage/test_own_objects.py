@@ -67,7 +67,7 @@ async def test_trial_keeps_and_names_a_claim_that_looks_like_its_leftover(autoju
 
 
 async def start_upgrade(world, monkeypatch):
-    monkeypatch.setattr(UpgradeSession, "execute", AsyncMock(return_value="version 17\nsize 1"))
+    monkeypatch.setattr(UpgradeSession, "execute", AsyncMock(return_value=b"version 17\nsize 1"))
     world.elect()
     parameters = {"version": 18, "image": "postgres:18"}
     world.nursery.start_soon(world.post, "/orchestr8/v1/databases/default/db/upgrade", parameters)

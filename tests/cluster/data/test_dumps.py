@@ -1,0 +1,90 @@
+"""Tests of `database import`, `export` and `shell` with real servers."""
+
+from __future__ import annotations
+
+import gzip
+import os
+import select
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.data import database_images
+from tests.cluster.data.databases import Databases
+from tests.cluster.space import Space
+
+pytestmark = pytest.mark.slow
+
+_POSTGRES = f"postgres:{database_images.OLD_POSTGRES}"
+_ROWS = 100_000  # more data than the connections buffer
+
+
+def create(cluster: Cluster, space: Space, image: str) -> Databases:
+    here = Databases(cluster, space)
+    options = (f"--image={database_images.push(cluster, image)}", "--deleted-data=ignore")  # of an earlier test
+    here.run("database", "create", image.partition(":")[0], "db", *options)
+    return here
+
+
+def test_postgres_dumps_round_trip_and_an_import_can_be_undone(cluster: Cluster, space: Space, tmp_path: Path) -> None:
+    def load(name: str, *options: str, check: bool = True) -> str:
+        return here.run("database", "import", "db", str(tmp_path / name), *options, check=check)
+
+    here = create(cluster, space, _POSTGRES)
+    rows = "".join(f"{os.urandom(50).hex()}\n" for _ in range(_ROWS))
+    dump = f"CREATE TABLE t (a text);\nALTER TABLE t OWNER TO shop;\nCOPY t FROM stdin;\n{rows}\\.\n"
+    (tmp_path / "first.gz").write_bytes(gzip.compress(dump.encode(), 1))
+    load("first.gz")
+    assert 'nothing was changed: line 1: ERROR:  relation "t" already exists' in load("first.gz", check=False)
+    here.run("database", "export", "db", "-o", str(tmp_path / "db.dump"))
+    here.shell("-c", "truncate t")
+
+    (tmp_path / "cut.dump").write_bytes((tmp_path / "db.dump").read_bytes()[:500_000])
+    assert "nothing was changed: pg_restore" in load("cut.dump", "--replace", "--yes", check=False)
+    assert here.shell("-Atc", "select count(*) from t") == "0"
+    undo = load("db.dump", "--replace", "--yes").rpartition("orchestr8 ")[2]
+    assert here.shell("-Atc", "select count(distinct a) from t") == str(_ROWS)
+    here.run(*undo.split(), "--yes")
+    assert here.shell("-Atc", "select count(*) from t") == "0"
+
+
+def test_mariadb_dumps_round_trip(cluster: Cluster, space: Space, tmp_path: Path) -> None:
+    here, file = create(cluster, space, "mariadb:1"), str(tmp_path / "db.sql.gz")
+    here.shell("-e", "create table t as select convert_tz('2026-07-01 12:00:00', 'UTC', 'Europe/Berlin') as a")
+    here.run("database", "export", "db", "-o", file)
+    here.shell("-e", "drop table t")
+    here.run("database", "import", "db", file)
+    assert here.shell("-Ne", "select a from t") == "2026-07-01 14:00:00"
+
+
+def test_valkey_shell_fails_with_a_redirected_command(cluster: Cluster, space: Space) -> None:
+    shell = create(cluster, space, "valkey:1").command("database", "shell", "db")
+    for commands, status in (("set a 'ERR or'\nget a\nping", "0"), ("incr a\nping", "1")):
+        printed = cluster.lab.outside(["sh", "-c", 'echo "$0" | "$@"; echo $?', commands, *shell])
+        assert printed.split()[-2:] == ["PONG", status]
+
+
+def test_closing_a_shell_with_an_open_pager_does_not_crash_the_server(cluster: Cluster, space: Space) -> None:
+    def has_pager() -> bool:
+        while select.select([controller], [], [], 0)[0]:
+            os.read(controller, 65536)
+        return "less" in here.run("exec", "deploy/db", "--", "ps", "-o", "comm").split()
+
+    here = create(cluster, space, _POSTGRES)
+    here.shell("-c", "create unlogged table t as select generate_series(1, 500)")  # a crash empties it
+    controller, terminal = os.openpty()
+    try:
+        command = here.command("database", "shell", "db", "--", "-c", "table t")
+        with cluster.lab.popen_outside(command, stdin=terminal, stdout=terminal, stderr=subprocess.STDOUT) as shell:
+            try:
+                until("the pager is open", has_pager, holds=bool, seconds=90)
+            finally:
+                shell.kill()
+        until("the pager has exited", has_pager, holds=lambda found: not found, seconds=90)
+    finally:
+        os.close(controller)
+        os.close(terminal)
+    assert here.shell("-Atc", "select count(*) from t") == "500"
