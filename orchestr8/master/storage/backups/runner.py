@@ -44,6 +44,7 @@ from orchestr8.master.storage.backups import hook, plan
 from orchestr8.master.storage.backups.catalog import check_has_restic, read_repository
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.purges import record_purge
+from orchestr8.master.storage.recovery.points import count_needed_backups
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.plan import PlannedEvent
@@ -128,6 +129,9 @@ class BackupRunner:
             policy = read_policy(bound.claim.metadata.annotations)
             backups, clock = await self._own_backups(repository), self._deps.clock
             keep = plan.retention(policy, backups, clock.now(), clock.skipped())
+            keep = msgspec.structs.replace(
+                keep, last=max(keep.last, count_needed_backups(backups, clock.settled_now()))
+            )
             request = restic_rpc.PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
             for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
                 data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)

@@ -86,15 +86,23 @@ async def read_history(
     deps: FeatureDeps, requester: Identity | None, namespace: str, claims: Sequence[str]
 ) -> DataHistory:
     """Return what the requester may restore. The claims need not exist."""
-    view, now, archives = deps.store.view(), deps.clock.now(), []
-    for claim in claims:
+    view, now, archives = deps.store.view(), deps.clock.now(), {}
+
+    async def read(claim: str) -> None:
         sources.check_claim_name(namespace, claim)
         volume = sources.present_volume(view, namespace, claim)
         backups = await list_backups(view, deps.sessions, namespace, claim, volume) if read_target(view) else []
         if requester is None or not is_admin(requester, view):
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
-        archives.append(await read_archive(deps, namespace, claim, [*backups, *await _snapshots(deps, volume)]))
-    return DataHistory(archives, now)
+        archives[claim] = await read_archive(deps, namespace, claim, [*backups, *await _snapshots(deps, volume)])
+
+    try:
+        async with trio.open_nursery() as nursery:
+            for each in claims:
+                nursery.start_soon(read, each)
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
+    return DataHistory([archives[each] for each in claims], now)
 
 
 async def read_archive(deps: FeatureDeps, namespace: str, claim: str, backups: Sequence[BackupRecord]) -> ClaimArchive:

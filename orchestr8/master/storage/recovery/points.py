@@ -145,6 +145,12 @@ class DataHistory:
         raise Conflict(f"{show(at)} is in a gap of the database's archive. Use the nearest possible time: {nearest}")
 
 
+def count_needed_backups(backups: Sequence[BackupRecord], now: dt.datetime) -> int:
+    """Return how many of the newest backups the archive needs. Any base may be the only one after a gap."""
+    needed = backups[max((index for index, each in enumerate(backups) if now - each.at >= KEEP_WAL_FOR), default=0) :]
+    return next((len(needed) - index for index, each in enumerate(needed) if each.base is not None), 0)
+
+
 def _archived_spans(archives: Sequence[ClaimArchive], now: int) -> list[_Span]:
     """Give each second to the first upload that covers it, so that a pod cannot rewrite the past with a later one."""
     replaced = {upload.replaces for each in archives for upload in each.uploads}

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
-from contextlib import suppress
-
 import msgspec
 import trio
 
@@ -12,7 +9,6 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.operation import MOVE, RestoreParameters
-from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND
@@ -26,7 +22,7 @@ from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, Repository, RestoreConsent
+from orchestr8.backup.restic.messages import BackupRecord, Repository
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
@@ -38,9 +34,7 @@ from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
-from orchestr8.master.storage.access.csi_access import with_mount_pod
 from orchestr8.master.storage.access.locks import VolumeLocks
-from orchestr8.master.storage.access.streams import receive_after_progress, receive_response
 from orchestr8.master.storage.backups.catalog import list_backups, read_repository
 from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
@@ -48,6 +42,7 @@ from orchestr8.master.storage.provisioning.volume_growth import choose_class
 from orchestr8.master.storage.recovery.history import read_archive, read_history, related_claims, wal_node
 from orchestr8.master.storage.recovery.points import RecoveryPoint
 from orchestr8.master.storage.transfer import placement, sources
+from orchestr8.master.storage.transfer.csi_restore import refill_csi_volume
 from orchestr8.master.storage.transfer.manager import (
     ReplacementJournal,
     ReplacementState,
@@ -55,6 +50,7 @@ from orchestr8.master.storage.transfer.manager import (
     restart_check,
 )
 from orchestr8.master.storage.transfer.placement import Destination
+from orchestr8.master.storage.transfer.restore_plan import RestorePlan
 from orchestr8.master.storage.transfer.sizing import sized_for_backup, sized_for_data
 from orchestr8.master.storage.transfer.sources import LATEST
 from orchestr8.master.storage.trash.survey import survey_trash
@@ -71,29 +67,6 @@ class RestoreParams(RestoreParameters, frozen=True):
     """The body of a request. A dry run for an archive has no ``source``."""
 
     dry_run: bool = False
-
-
-class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a restore does. ``pods`` are restarted, and ``keeps_data`` is false if the node is too old for a trash."""
-
-    node: str
-    previous_node: str
-    pods: list[str]
-    keeps_data: bool
-    source: str = ""
-    at: dt.datetime | None = None
-    size_bytes: int | None = None
-    note: str = ""  # names the backups that `latest` has passed over
-    is_of_earlier_volume: bool = False
-    is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
-    keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
-    is_replicated: bool = False
-    is_moving: bool = False  # the restore will wait for a move, so ``node`` may change
-    has_snapshots: bool = False  # they go to the trash with the present data
-    changed: FileNotes = FileNotes()
-    corrupt: FileNotes = FileNotes()
-    left_out: FileNotes = FileNotes()
-    remedy: str = ""  # keeps files from changing during later backups
 
 
 class _Source(msgspec.Struct, frozen=True):
@@ -333,32 +306,9 @@ class ClaimRestore:
                 "the restore was interrupted, and is not repeated because pods may have written since. If it had "
                 f"replaced the files, the previous ones are in the volume's directory {REPLACED_PREFIX}TIME"
             )
-        deps, source = self._deps, await self._resolve_for_csi(params)
+        source = await self._resolve_for_csi(params)
         assert source.backup is not None
-        backup, repository = source.backup, self._repository(params)
-
-        async def refill(pod: Pod) -> RestorePlan:
-            node, volume = pod.spec.node_name or "", self._volume()
-            request = RefillRequest(
-                repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
-            )
-            async with BACKUP_REFILL.open_on(deps.sessions, node, request) as stream:
-                await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
-
-                async def write(mark: str) -> RestorePlan:
-                    lock_steps.check_unused(deps.store.view(), (volume,))
-                    await run.write(state={"node": node})
-                    with suppress(trio.BrokenResourceError):  # the node's response contains the error
-                        await stream.send(RestoreConsent(locked=True))
-                    left_out = (await receive_after_progress(stream, node, run.progress.report)).left_out
-                    return msgspec.structs.replace(source.plan, node=node, left_out=left_out or FileNotes())
-
-                locks = VolumeLocks(deps.store, deps.clock, deps.names)
-                return await locks.held((volume,), "restore", write, run.operation)
-
-        run.progress.step("mounting the volume")
-        plan, filled = await with_mount_pod(deps, claim, refill), self._volume()
-        await run.succeed(plan, lambda view: lock_steps.put_step(placement.restored_claims(view, filled)))
+        await refill_csi_volume(run, claim, self._repository(params), source.backup, source.plan)
 
     def _with_backup(self, plan: RestorePlan, point: RecoveryPoint, note: str, params: RestoreParameters) -> _Source:
         view, (namespace, name), backup = self._deps.store.view(), self._origin(params), point.backup

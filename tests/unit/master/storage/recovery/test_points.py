@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, ServerRun, WalBase, WalUpload
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
+from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory, count_needed_backups
 
 DAY = 86_400
 
@@ -81,3 +81,9 @@ def test_uploads_stay_from_the_last_base_before_seven_days():
     for days, expired in (((0, 2, 6), (1, 8)), ((10,), (1, 3, 8))):
         archive = ClaimArchive("db", [base(day * DAY, day) for day in days], uploads)
         assert archive.expired_uploads(time(11 * DAY)) == [f"u{day * DAY}" for day in expired]
+
+
+def test_every_base_of_seven_days_is_kept_with_the_one_before():
+    bases = [base(second, 1) for second in (DAY, 2 * DAY, 9 * DAY, 9 * DAY + 60, 9 * DAY + 120)]
+    assert count_needed_backups(bases, time(10 * DAY)) == 4
+    assert count_needed_backups([*bases, BackupRecord(id="plain", at=time(10 * DAY))], time(20 * DAY)) == 0

@@ -1,0 +1,32 @@
+"""The plan of a restore, which is also its result."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.storage.file_notes import FileNotes
+
+
+class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a restore does. ``pods`` are restarted, and ``keeps_data`` is false if the node is too old for a trash."""
+
+    node: str
+    previous_node: str
+    pods: list[str]
+    keeps_data: bool
+    source: str = ""
+    at: dt.datetime | None = None
+    size_bytes: int | None = None
+    note: str = ""  # names the backups that `latest` has passed over
+    is_of_earlier_volume: bool = False
+    is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
+    keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
+    is_replicated: bool = False
+    is_moving: bool = False  # the restore will wait for a move, so ``node`` may change
+    has_snapshots: bool = False  # they go to the trash with the present data
+    changed: FileNotes = FileNotes()
+    corrupt: FileNotes = FileNotes()
+    left_out: FileNotes = FileNotes()
+    remedy: str = ""  # keeps files from changing during later backups
