@@ -4,7 +4,8 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery.
+store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery. The part `year` runs only when it is
+named, and takes another hour.
 """
 
 from __future__ import annotations
@@ -19,24 +20,14 @@ from pathlib import Path
 from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, scale, writes
 from tests.bench.client import Way
 from tests.bench.run import Run, parts_of
+from tests.bench.year import weeks
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = (
-    "decisions",
-    "store",
-    "bounds",
-    "idle",
-    "pods",
-    "restart",
-    "leader",
-    "worker",
-    "scale",
-    "api",
-    "release",
-    "recovery",
-)
+_WITH_WORKERS = ("idle", "pods", "restart", "leader", "worker")
+_WITH_MASTERS_ONLY = ("scale", "api")
+_PARTS = ("decisions", "store", "bounds", *_WITH_WORKERS, *_WITH_MASTERS_ONLY, "release", "recovery")
 
 
 @dataclass(frozen=True)
@@ -129,17 +120,19 @@ def main() -> int:
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
     parser.add_argument("--database-mib", type=int, help="size of the database that the part `recovery` restores")
     options = parser.parse_args()
-    run = Suite(parts_of(options.only, _PARTS), _QUICK if options.quick else Length())
+    run = Suite(parts_of(options.only, (*_PARTS, "year")), _QUICK if options.quick else Length())
     without_a_cluster(run)
-    with etcd.running() as peer:
-        if run.wants("idle", "pods", "restart", "leader", "worker"):
-            run.cluster("a cluster with workers", lambda: with_workers(run, peer))
-        if run.wants("scale", "api"):
-            run.cluster("a cluster of masters", lambda: with_masters_only(run, peer))
+    if run.wants(*_WITH_WORKERS, *_WITH_MASTERS_ONLY):
+        with etcd.running() as peer:
+            if run.wants(*_WITH_WORKERS):
+                run.cluster("a cluster with workers", lambda: with_workers(run, peer))
+            if run.wants(*_WITH_MASTERS_ONLY):
+                run.cluster("a cluster of masters", lambda: with_masters_only(run, peer))
     run.part("release", lambda: writes.against_the_release(run.length.load_seconds, run.length.release_rounds))
     run.part(
         "recovery", lambda: recovery.measure(options.database_mib or run.length.database_mib, run.length.recoveries)
     )
+    run.part("year", lambda: weeks.measure(weeks.SHORT if options.quick else weeks.FULL))
     return run.finish(options.output)
 
 

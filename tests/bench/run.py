@@ -20,7 +20,7 @@ from tests.cluster.api import Refused, Unreachable
 from tests.cluster.lab import CommandFailed, LabFailed
 from tests.support.isolation import isolate
 
-_FAILURES = (
+FAILURES = (
     AssertionError,
     CommandFailed,
     LabFailed,
@@ -59,7 +59,7 @@ class Run:
         print(f"{name} ...", end=" ", file=sys.stderr, flush=True)
         try:
             self.figures += measure()
-        except _FAILURES as error:
+        except FAILURES as error:
             self._failed[name] = f"{type(error).__name__}: {error}"
         seconds = time.monotonic() - started
         self._took[name] = {"seconds": round(seconds, 1), "before": busyness}
@@ -69,7 +69,7 @@ class Run:
         """Call ``measure``, which runs several parts on a shared cluster and returns any leaked resources."""
         try:
             self._left += measure()
-        except _FAILURES as error:
+        except FAILURES as error:
             self._failed[what] = f"{type(error).__name__}: {error}"
 
     def save(self, output: Path) -> dict[str, Any]:

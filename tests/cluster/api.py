@@ -29,6 +29,7 @@ pause_per_poll_second = 0.0  # tests raise it to save CPU time; benchmarks must 
 
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000
 _LONGEST_PAUSE_SECONDS = 0.1
 _LONGEST_PAUSE_AFTER_SLOW_POLL_SECONDS = 1.0
 _FAILOVER_SECONDS = 2.0  # how long a master may be silent when there is a safe alternative to waiting
@@ -83,11 +84,13 @@ _kept: ContextVar[_Kept | None] = ContextVar("kept", default=None)
 class Api:
     """A client that connects from the network of ``inside``, with the user and masters of ``kubeconfig``."""
 
-    def __init__(self, inside: Inside, kubeconfig: Path) -> None:
+    def __init__(self, inside: Inside, kubeconfig: Path, *, checks_dates: bool = True) -> None:
         self._inside = inside
         credentials = access.load([kubeconfig])
         self._context = access.ssl_context(credentials)
         self._context.set_ecdh_curve(QUICK_CURVE)
+        if not checks_dates:  # for masters whose clock differs from the machine's
+            self._context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
         self._servers = list(credentials.servers)
 
     def at(self, master_ip: str) -> Api:

@@ -137,4 +137,7 @@ VMS = (
     *(_vm(part, 25, part) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
     *(_vm(part, 80 if part == "replicated_load" else 50, part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
-ALL = (CHECK, UNIT, DEMO, *SYSTEM, *PODMAN, *DEBIAN, *VMS)
+YEAR = Part(
+    "year", 10, make=("bench", "ONLY=year", "QUICK=1"), setup=(*_PROGRAMS, "bench-packages", "install-packages")
+)
+ALL = (CHECK, UNIT, DEMO, *SYSTEM, YEAR, *PODMAN, *DEBIAN, *VMS)

@@ -188,7 +188,7 @@ class Host:
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
         """Write a file below /etc, /root or /var/lib of the host, which may be powered off."""
-        target = self._in_upper(path)
+        target = self.path_on_disk(path)
         if self.is_on:
             script = 'mkdir -p "${1%/*}" && cat >"$1" && chmod "$2" "$1"'
             self.run(["sh", "-c", script, "write", path, f"{mode:o}"], input=text)
@@ -254,7 +254,7 @@ class Host:
         self._started.clear()
         self._init_pid = 0
 
-    def _in_upper(self, path: str) -> Path:
+    def path_on_disk(self, path: str) -> Path:
         """Return the path of the host's own copy of a file."""
         for part in _OVERLAYS:
             if path.startswith(f"/{part}/"):
@@ -266,7 +266,7 @@ class Host:
             for layer in ("upper", "work"):
                 (self.directory / part / layer).mkdir(parents=True)
         for path in _HIDDEN:
-            whiteout = self._in_upper(path)  # Linux, overlayfs.rst
+            whiteout = self.path_on_disk(path)  # Linux, overlayfs.rst
             whiteout.parent.mkdir(parents=True, exist_ok=True)
             os.mknod(whiteout, stat.S_IFCHR, os.makedev(0, 0))
         (self.directory / "containers").mkdir()
