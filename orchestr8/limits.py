@@ -271,6 +271,8 @@ EVENTS_KEPT = 5_000
 
 # -- change history: in each master's memory and on its disk, outside the store -----------------------------
 REVISIONS_KEEP_SECONDS = 7 * 86_400  # also applies to notes
+REWIND_SECONDS = REVISIONS_KEEP_SECONDS  # snapshots, backups and built images stay as long as the objects
+PERIODIC_SNAPSHOT_SECONDS = 300
 REVISIONS_KEPT = 30_000
 REVISIONS_BYTES = 64 * MIB  # an update counts both the old and the new object
 REVISIONS_PER_OBJECT = 100

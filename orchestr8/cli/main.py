@@ -32,6 +32,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "delete": ("delete", "Delete objects by name, label or file"),
         "status": ("status", "Show the cluster's masters, nodes and problems"),
         "why": ("why", "Explain why an application is not working"),
+        "rollback": ("rollback", "Return to an earlier version or time"),
         "dashboard": ("dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {
@@ -121,7 +122,6 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
 # alias -> (module in verbs/, the command that it stands for). Aliases are not offered by completion.
 ALIASES = {
     "cert": ("cert", "certificate"),
-    "rollback": ("rollback", "rollout undo --interactive"),
 }
 _COMMANDS = {name: row for rows in _GROUPS.values() for name, row in rows.items()}
 VERBS = _COMMANDS | ALIASES

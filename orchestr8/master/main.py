@@ -254,7 +254,7 @@ async def serve_master(
         rpc_service.include(history.service())
         rpc_service.include(audit.service())
         routes |= route_table(sessions, history, audit, settings.network.cluster_cidr)
-        deps = replace(deps, routes=routes)
+        deps = replace(deps, routes=routes, history=history)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
                 hosts = ClusterHosts(store, nodes.workers, context.inbox)

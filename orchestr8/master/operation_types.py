@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, ROLLBACK
+from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, REWIND, ROLLBACK
 from orchestr8.master.applications.release import perform_release
 from orchestr8.master.applications.undo import undo_release
 from orchestr8.master.clones.operation import perform_clone, undo_clone
@@ -18,10 +18,13 @@ from orchestr8.master.operations.declarations import (
     declare_database_restore,
     declare_drain,
     declare_release,
+    declare_rewind,
     declare_upgrade,
 )
 from orchestr8.master.operations.requested import OperationType
+from orchestr8.master.rewind.operation import perform_rewind, undo_rewind
 from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
+from orchestr8.master.storage.access.lock_steps import release_all_step
 from orchestr8.master.storage.jobs import STORAGE_OPERATIONS
 
 OPERATION_TYPES = {
@@ -30,11 +33,12 @@ OPERATION_TYPES = {
     DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),
     DATABASE_UPGRADE: OperationType(perform_upgrade, declare_upgrade, undo_upgrade),
     DATABASE_RESTORE: OperationType(perform_database_restore, declare_database_restore, undo_database_restore),
+    REWIND: OperationType(perform_rewind, declare_rewind, undo_rewind, release_all_step),
     CLONE: OperationType(perform_clone, declare_clone, undo_clone),
 }
 # These types stop pods. They end by storing their result, and succeed only after a check. A release checks by itself.
 OPERATION_TYPES |= {
     name: kind._replace(perform=partial(perform_and_confirm, kind), undo=partial(undo_and_confirm, kind))
     for name, kind in OPERATION_TYPES.items()
-    if name in (MOVE, RESTORE, ROLLBACK, DATABASE_RESTORE, DATABASE_UPGRADE)
+    if name in (MOVE, RESTORE, ROLLBACK, REWIND, DATABASE_RESTORE, DATABASE_UPGRADE)
 }

@@ -23,6 +23,7 @@ from orchestr8.master.ingress import certificates_route, host_route
 from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.operations import route as operations
+from orchestr8.master.rewind import route as rewind
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
 from orchestr8.master.storage import route as volumes
@@ -58,6 +59,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "why": explain.why,
     "restore-points": points_route.answer,
     "reach": explain.reach,
+    "rewind": rewind.answer,
     "rollback": rollback.answer,
     "ingress-certificates": certificates_route.answer,
     "gateway-certificates": certificates_route.answer_for_gateways,

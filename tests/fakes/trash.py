@@ -17,10 +17,10 @@ class FakeTrash:
         self.ages: dict[str, float] = {}
         self.pinned: set[str] = set()
         self.now = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
-        self._numbers = itertools.count(1)
+        self.numbers = itertools.count(1)
 
     def add(self, data: bytes, origin: TrashOrigin) -> None:
-        entry = TrashEntry(id=f"trash-{next(self._numbers):08x}", origin=origin, trashed_at=self.now)
+        entry = TrashEntry(id=f"trash-{next(self.numbers):08x}", origin=origin, trashed_at=self.now)
         self.kept[entry.id] = entry, data
 
     def take(self, entry_id: str) -> bytes:

@@ -51,7 +51,8 @@ class NoDisks:
     async def compact(self, volume: str) -> None:
         await trio.lowlevel.checkpoint()
 
-    has_outdated_layout = compact
+    has_outdated_layout = take_periodic = compact
+    list_trashed_snapshots = list_snapshots
 
     def frozen(self, volume: str, snapshot_id: str = "") -> NoReturn:
         raise VolumeFailed("this node has no volumes of the class disk")
@@ -125,15 +126,18 @@ class FakeVolumes:
     async def remove(self, origin: TrashOrigin) -> None:
         await trio.lowlevel.checkpoint()
         if origin.volume in self.data:
-            self.trash.add(self.data.pop(origin.volume), origin)
+            self.move_to_trash(origin.volume, origin)
 
     async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
         await trio.lowlevel.checkpoint()
         self.replace(name, self.trash.take(entry_id), replaced)
 
+    def move_to_trash(self, name: str, origin: TrashOrigin) -> None:
+        self.trash.add(self.data.pop(name), origin)
+
     def replace(self, name: str, data: bytes, replaced: TrashOrigin) -> None:
         if name in self.data:
-            self.trash.add(self.data[name], replaced)
+            self.move_to_trash(name, replaced)
         self.data[name] = data
 
     async def directory_bytes(self, name: str) -> int:

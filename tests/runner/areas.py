@@ -125,6 +125,9 @@ AREAS = {
         "api/devices worker/grpc worker/agent/plugins",
         "cluster/plugins cluster/pods/test_devices.py kubernetes/test_device_allocation.py",
     ),
+    "rewind": Area(
+        "master/rewind", "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py"
+    ),
     "diagnostics": Area(
         "doctor master/explain master/history master/logs master/metrics master/notifications master/status "
         "cli/monitoring worker/agent/deleted_logs.py",

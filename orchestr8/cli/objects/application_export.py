@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.cli.objects.applications import LiveApplication
-from orchestr8.compose.membership import application_of
-
-_REFERENCES = {
-    **dict.fromkeys(("secretName", "secret", "secretRef", "secretKeyRef", "imagePullSecrets"), "Secret"),
-    **dict.fromkeys(("configMap", "configMapRef", "configMapKeyRef"), "ConfigMap"),
-    "claimName": "PersistentVolumeClaim",
-    "serviceAccountName": "ServiceAccount",
-}
+from orchestr8.compose.membership import application_of, referenced_names
 
 
 def application_objects(app: LiveApplication, documents: Sequence[Document]) -> list[Document]:
@@ -26,16 +19,5 @@ def application_objects(app: LiveApplication, documents: Sequence[Document]) -> 
         is_member |= f"{document['kind'].lower()}/{document['metadata']['name']}" in app.status.workloads
         return is_member or document["kind"] == "Namespace"
 
-    used = {key for each in documents if is_own(each) for key in _references(each.get("spec"))}
+    used = {key for each in documents if is_own(each) for key in referenced_names(each.get("spec"))}
     return [each for each in documents if is_own(each) or (each["kind"], each["metadata"]["name"]) in used]
-
-
-def _references(value: object, field: str = "") -> Iterator[tuple[str, str]]:
-    if isinstance(value, dict):
-        for key, each in value.items():
-            yield from _references(each, field if key == "name" else key)
-    elif isinstance(value, list):
-        for each in value:
-            yield from _references(each, field)
-    elif field in _REFERENCES:
-        yield _REFERENCES[field], str(value)

@@ -42,7 +42,7 @@ with_data_option = click.option(
 to_point_option = click.option(
     "--to-point", metavar="POINT", help="Restore point from `rollout history` to roll back to. Implies --with-data."
 )
-yes_option = click.option("-y", "--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
+yes_option = click.option("-y", "--yes", is_flag=True, help="Replace data without asking for confirmation.")
 
 
 @click.group(

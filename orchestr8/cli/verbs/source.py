@@ -124,8 +124,10 @@ def list_(cluster: Cluster, name: str | None, all_namespaces: bool, output_forma
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
             echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
-        if each.get("application", {}).get("isOverridden"):
-            again = f"orchestr8 source sync {each['name']} -n {each['namespace']}"
+        again = f"orchestr8 source sync {each['name']} -n {each['namespace']}"
+        if each.get("application", {}).get("isPaused"):
+            echo(f"{each['name']}: paused by a rewind. To release the branch again: {again}")
+        elif each.get("application", {}).get("isOverridden"):
             echo(f"{each['name']}: the Deployment no longer runs this commit. To release the branch again: {again}")
         if name and each.get("application", {}).get("releases"):
             _print_releases(each)
@@ -224,6 +226,8 @@ def _state(item: Source) -> str:
         return "Releasing"
     if item["status"]["error"]:
         return "Failed"
+    if item.get("application", {}).get("isPaused"):
+        return "Paused"
     if item.get("application", {}).get("isOverridden"):
         return "Overridden"
     return "Ready" if item["status"]["commit"] else "Pending"

@@ -72,6 +72,7 @@ function card(source, refresh) {
     { class: "card source", "aria-label": title },
     h("div", { class: "row" }, h("h2", title), stateOf(source), h("div", { class: "row buttons" }, sync, remove)),
     found.error && [notice("bad", h("strong", "Failing", since, ": "), found.error), remedy(found.remedy)],
+    application?.isPaused && notice("warn", "A rewind has paused this branch. Pushes are released again after a sync."),
     application?.isOverridden && notice("warn", "The Deployment no longer runs this commit, as after a rollback."),
     facts([
       ["Application", application && objectLink("Application", namespace, name)],
@@ -103,6 +104,7 @@ function stateOf({ requested, status: found, application }) {
   if (application?.releases.some(({ phase }) => phase === "Running")) return status("busy", "Releasing");
   if (requested > found.answered) return status("busy", "Syncing");
   if (found.error) return status("bad", "Failed");
+  if (application?.isPaused) return status("warn", "Paused");
   if (application?.isOverridden) return status("warn", "Overridden");
   return found.commit ? status("ok", "Ready") : status("idle", "Pending");
 }

@@ -175,6 +175,7 @@ class ApiDeps(FeatureDeps):
     - ``check_restart`` raises an error if pods would not start again (whatif/restarts.py). Call it before stopping any.
     - ``executor`` queues the requests of clients and background jobs. Without it, each handler has its own.
     - ``oidc`` verifies the tokens of single sign-on providers. ``verifier`` already includes it.
+    - ``history`` is this master's History, whose class is in a higher layer (master/history/recorder.py).
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
@@ -200,6 +201,7 @@ class ApiDeps(FeatureDeps):
     check_restart: Callable[[ApiDeps, PlannedRestart], Awaitable[None]] = field(default=_allow_restart)
     executor: FairExecutor | None = None
     oidc: OidcAuthenticator | None = None
+    history: object = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
 

@@ -27,6 +27,7 @@ _API_VERSIONS = {
     **dict.fromkeys(("LoadedImage", "ClusterSettings"), "orchestr8.io/v1"),
     **dict.fromkeys(("CronJob", "Job"), "batch/v1"),
     **dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io/v1"),
+    "HorizontalPodAutoscaler": "autoscaling/v2",
 }
 
 

@@ -32,10 +32,10 @@ from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import REPLICATED_CLASS, Database, claim_name
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.update import CLAIM
-from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
+from orchestr8.errors import Conflict, Unavailable
 from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.databases.session import UpgradeSession
-from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.ingress.holds import run_holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
@@ -328,18 +328,7 @@ class _Upgrade:
         return bool(self._state.old_claim_uid) and not self._session.has_created(obj)
 
     async def _holding_requests(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Hold the namespace's sites. After a failure the hold stays, for the retry or undo that takes it over."""
-        failure = None
-        with trio.CancelScope() as scope:
-            async with holding_sites(self._run.deps, self._session.namespace, self._run.operation.obj.metadata.uid):
-                try:
-                    await work()
-                except Orchestr8Error as error:
-                    failure = error
-                    scope.cancel()
-                    await trio.lowlevel.checkpoint()
-        if failure is not None:
-            raise failure
+        await run_holding_sites(self._run.deps, self._session.namespace, self._run.operation.obj.metadata.uid, work)
 
     async def _deployment(self) -> Document:
         return await self._session.client.request("GET", self._session.target("Deployment", self._session.name))

@@ -16,8 +16,9 @@ class HistoryEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The effect of the write at ``revision`` on the object ``key``: either a revision or a note.
 
     ``author`` is "" for the cluster's own writes. A revision has the object's JSON ``before`` and ``after``, or b"" if
-    the object did not exist. ``owner`` is the workload of a pod or Job, and ``node`` is where the event happened. Add
-    new fields at the end.
+    the object did not exist. ``owner`` is the workload of a pod or Job, and ``node`` is where the event happened.
+    ``previous_millis`` is the time of the object's previous revision, which may since have been evicted. Add new
+    fields at the end.
     """
 
     revision: int
@@ -32,6 +33,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     owner: Key | None = None
     before: bytes = b""
     after: bytes = b""
+    previous_millis: int = 0
 
     @property
     def time(self) -> dt.datetime:

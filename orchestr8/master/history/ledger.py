@@ -6,10 +6,13 @@ import datetime as dt
 from array import array
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+import msgspec
+
 from orchestr8 import limits
+from orchestr8.compose.membership import MEMBER_KINDS
 from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.pages import PagedEntries
 from orchestr8.master.history.revision_index import RevisionIndex
@@ -17,6 +20,8 @@ from orchestr8.store.command import Key
 
 MAX_REVISION = 2**63 - 1
 _FULL_SHARE = 0.9
+_SETTLED_MILLIS = 300_000
+_SPARED_MAX = 1_000  # in each namespace
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,8 @@ class Ledger:
     """Keeps at most one entry per revision, and evicts the oldest entries when full.
 
     A namespace that occupies half of a full ledger evicts its own entries, so that it cannot evict all others.
+    A rewind needs the versions that had *settled*, by lasting five minutes. Their entries go last, so a flood of
+    changes evicts its own.
     """
 
     def __init__(self, bounds: Bounds) -> None:
@@ -50,6 +57,7 @@ class Ledger:
         self._by_owner = RevisionIndex()  # the values are the hashes of the entries' keys
         self._by_namespace: dict[str, array[int]] = {}
         self._bytes_by_namespace: Counter[str] = Counter()
+        self._settled: set[int] = set()
 
     def __iter__(self) -> Iterator[HistoryEntry]:
         return self.between(-1, MAX_REVISION)
@@ -74,6 +82,17 @@ class Ledger:
         entries = (self._entries[revision] for revision in self._by_key.revisions(hash(key)))
         return [entry for entry in entries if entry.key == key]
 
+    def in_namespace(self, namespace: str) -> Iterator[HistoryEntry]:
+        """Return the entries of a namespace, newest first. The ledger may change during iteration."""
+        return (self._entries[each] for each in self._by_namespace.get(namespace, ())[::-1] if each in self._entries)
+
+    def linked(self, entry: HistoryEntry) -> HistoryEntry:
+        """Return a new entry with the time of its predecessor."""
+        revisions = self._by_key.revisions(hash(entry.key)) if entry.key.kind in MEMBER_KINDS else ()
+        return msgspec.structs.replace(
+            entry, previous_millis=self._entries[revisions[-1]].unix_millis if revisions else 0
+        )
+
     def of_hashes(self, key_hashes: Iterable[int], after: int, until: int) -> Iterator[HistoryEntry]:
         """Return the entries of several objects in a range, newest first. The ledger may change during iteration."""
         revisions = sorted((each for key in key_hashes for each in self._by_key.revisions(key)), reverse=True)
@@ -95,10 +114,16 @@ class Ledger:
         self._bytes_by_namespace[namespace] += size_bytes
         self._count += 1
         self.size_bytes += size_bytes
+        if (
+            entry.before
+            and entry.key.kind in MEMBER_KINDS
+            and entry.unix_millis - entry.previous_millis >= _SETTLED_MILLIS
+        ):
+            self._settled.add(revision)
         sizes = self._by_key.values(key_hash)
         while len(sizes) > bounds.entries_per_object or sum(sizes) > bounds.bytes_per_object:
-            self._remove(self._by_key.revisions(key_hash)[0])
-            del sizes[0]
+            self._remove(self._least_needed(self._by_key.revisions(key_hash)))
+            sizes = self._by_key.values(key_hash)
         while self._count > bounds.entries or self.size_bytes > bounds.size_bytes:
             self._remove(self._next_to_evict(namespace, 0.5))
 
@@ -120,7 +145,16 @@ class Ledger:
         is_over_share = (
             len(own) > share * bounds.entries or self._bytes_by_namespace[namespace] > share * bounds.size_bytes
         )
-        return own[0] if is_over_share else self._entries.first_revision
+        if is_over_share:
+            return self._least_needed(own)
+        if (oldest := self._entries.first_revision) not in self._settled:
+            return oldest
+        return self._least_needed(self._by_namespace[self._bytes_by_namespace.most_common(1)[0][0]])
+
+    def _least_needed(self, revisions: Sequence[int]) -> int:
+        """Return the oldest revision that ends no settled version. The newest one stays, for `revert`."""
+        candidates = revisions[: min(len(revisions) - 1, _SPARED_MAX)]
+        return next((each for each in candidates if each not in self._settled), revisions[0])
 
     def _remove(self, revision: int) -> None:
         entry = self._entries.pop(revision)
@@ -128,6 +162,7 @@ class Ledger:
         self._by_key.remove(hash(entry.key), revision)
         if entry.owner is not None:
             self._by_owner.remove(hash(entry.owner), revision)
+        self._settled.discard(revision)
         self._count -= 1
         self.size_bytes -= size_bytes
         self._bytes_by_namespace[namespace] -= size_bytes

@@ -141,7 +141,7 @@ class History:
             return
         for ledger, entry in entries:
             if entry is not None:
-                ledger.add(entry)
+                ledger.add(ledger.linked(entry) if entry.before or entry.after else entry)
                 self._unwritten.set()
 
     async def _drop_if_ahead(self) -> None:

@@ -8,24 +8,23 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import product
 
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
-from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
-from orchestr8.api.storage.volume import AWAITS_RESTORE, PersistentVolume
-from orchestr8.compose.membership import application_of
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
-from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
+from orchestr8.manifests.user_fields import Document, authored_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
+from orchestr8.master.history.bodies import creation_body, existing_owners, update_body
 from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
+from orchestr8.master.history.deleted_applications import check_same_workload, was_member
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, deleted_source, source_document, source_refusal
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
@@ -178,11 +177,7 @@ async def plan_revert(
     else:
         live = msgspec.json.decode(stored.json)
         _note_replaced_claim(plan, key, earlier, live, view)
-        body = _with_last_applied(
-            with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier
-        )
-        if key.kind == _CLAIM:
-            body = _with_own_undelete_marks(body, live)
+        body = update_body(earlier, live)
         if authored_part(body) != authored_part(live):
             plan.steps.append(RevertStep(key, names, "PUT", live, body, body))
     if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
@@ -236,7 +231,7 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
         raise Conflict(f"{label} is still being deleted: revert it when it is gone")
     if stored is None and key.kind == "Node":
         raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join ADDRESS TOKEN` there")
-    if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _existing_owners(earlier, view)):
+    if stored is None and key.kind == "Pod" and any(each.get("controller") for each in existing_owners(earlier, view)):
         raise Conflict(f"{label} belongs to a workload, which replaces its pods automatically")
 
 
@@ -255,7 +250,7 @@ async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader:
             and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
         if stored is not None and parent.key.kind == APPLICATION_KIND:
-            _check_same_workload(parent, document, msgspec.json.decode(stored.json))
+            check_same_workload(parent, document, msgspec.json.decode(stored.json))
         if stored is not None and key.kind == _CLAIM and reader.sees(entry, names):
             _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json), view)
         if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
@@ -287,41 +282,18 @@ async def _deleted_with(
             break
         is_inside = entry.key.kind == defined.stored if defined else entry.key.namespace == parent.key.name
         if parent.key.kind == APPLICATION_KIND:
-            is_inside = _was_member(entry, parent) and all(each.key != entry.key for each in deletions)
+            is_inside = was_member(entry, parent) and all(each.key != entry.key for each in deletions)
         if is_inside and entry.reason == DELETED:
             deletions.append(entry)
         await pause(0)
     return deletions
 
 
-def _check_same_workload(application: HistoryEntry, deleted: Document, live: Document) -> None:
-    """Refuse to give a later application the host names and workers of the deleted one."""
-    if deleted["kind"] in ("Deployment", "DaemonSet") and deleted["spec"]["template"] != live["spec"]["template"]:
-        app = f"app/{application.key.name} -n {application.key.namespace}"
-        raise Conflict(
-            f"nothing was reverted, because {application.key.name} has been deployed again since its deletion. To "
-            f"replace it with the deleted one: orchestr8 delete {app} && orchestr8 revert {app} "
-            f"--before {application.revision}"
-        )
-
-
-def _was_member(entry: HistoryEntry, application: HistoryEntry) -> bool:
-    """Return whether the entry is a deletion that the leader has made as the application's deleter."""
-    if (entry.reason, entry.key.namespace, entry.author) != (DELETED, application.key.namespace, application.author):
-        return False
-    labels = msgspec.json.decode(entry.before)["metadata"].get("labels", {})
-    workloads = msgspec.json.decode(application.before).get("status", {}).get("workloads", ())
-    is_member = application_of(labels) == application.key.name
-    return entry.key.kind != _CLAIM and (is_member or f"{entry.key.kind.lower()}/{entry.key.name}" in workloads)
-
-
 def _add_creation(
     plan: RevertPlan, entry: HistoryEntry, names: KindNames, earlier: Document, view: View, reader: Reader
 ) -> None:
     key, undeletes = entry.key, ""
-    manifest = _with_last_applied(export.as_manifest(earlier), earlier)
-    if owners := _existing_owners(earlier, view):
-        manifest["metadata"]["ownerReferences"] = owners
+    manifest = creation_body(earlier, view)
     if key.kind == _CLAIM:
         deleted = RevertedClaim.from_document(key, earlier)
         if _rebind_volume(plan, deleted, manifest, view, may_have_data=reader.may_have_data(entry)):
@@ -334,14 +306,6 @@ def _add_creation(
         plan.steps.append(RevertStep(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
     else:
         plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest, undeletes=undeletes))
-
-
-def _with_own_undelete_marks(claim: Document, live: Document) -> Document:
-    """Keep the live claim's marks, because a change to them would look like a revert of its data."""
-    marks, metadata = (UNDELETE, UNDELETE_APPROVAL, AWAITS_RESTORE), dict(claim["metadata"])
-    annotations = {key: value for key, value in metadata.pop("annotations", {}).items() if key not in marks}
-    annotations |= {key: value for key, value in live["metadata"].get("annotations", {}).items() if key in marks}
-    return {**claim, "metadata": metadata | ({"annotations": annotations} if annotations else {})}
 
 
 def _note_replaced_claim(plan: RevertPlan, key: Key, earlier: Document, live: Document, view: View) -> None:
@@ -401,22 +365,3 @@ def _is_retained_for(volume: object, claim: Key) -> bool:
         volume.metadata.deletion_timestamp is not None or volume.spec.persistent_volume_reclaim_policy == "Delete"
     )
     return is_free and not will_be_deleted
-
-
-def _with_last_applied(document: Document, earlier: Document) -> Document:
-    """Copy the earlier version's last-applied annotation, which the next `apply` needs in order to remove fields."""
-    text = (earlier["metadata"].get("annotations") or {}).get(LAST_APPLIED)
-    if text is not None:
-        document["metadata"]["annotations"] = {**document["metadata"].get("annotations", {}), LAST_APPLIED: text}
-    return document
-
-
-def _existing_owners(document: Document, view: View) -> list[Document]:
-    """Return the references to owners that still exist. Any other would trigger garbage collection again."""
-
-    def exists(owner: Document) -> bool:
-        group, namespace = owner["apiVersion"].rpartition("/")[0], document["metadata"].get("namespace", "")
-        keys = product((owner["kind"], f"{owner['kind']}.{group}"), (namespace, ""), (owner["name"],))
-        return any((found := view.stored(*key)) is not None and found.obj.metadata.uid == owner["uid"] for key in keys)
-
-    return [owner for owner in document["metadata"].get("ownerReferences") or () if exists(owner)]

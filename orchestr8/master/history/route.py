@@ -286,7 +286,7 @@ class _HistoryRequest:
     async def _restore_source(self, source: Source) -> tuple[int, str]:
         restored = restored_source(source, self._reverter(), self._deps.store.view(), self._deps.names.uid())
         try:
-            await restore_source(self._deps, self._call, restored)
+            await restore_source(self._deps, self._call.identity, restored)
         except (Conflict, Forbidden, LimitExceeded, NotFound) as error:
             return 409, error.message
         return 200, ""

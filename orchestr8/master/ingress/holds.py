@@ -5,12 +5,13 @@ Nothing is stored. Each node grants a lease, which outlasts an election and expi
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import trio
 
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
+from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.nodes.request_holds import send_hold, wait_until_quiet
 from orchestr8.rpc.methods.workers import HoldParams
@@ -47,5 +48,20 @@ async def holding_sites(deps: ApiDeps, namespace: str, holder: str) -> AsyncIter
             failure = error
         nursery.cancel_scope.cancel()
     await send_hold(deps.sessions, deps.store.view(), lease(0))
+    if failure is not None:
+        raise failure
+
+
+async def run_holding_sites(deps: ApiDeps, namespace: str, holder: str, work: Callable[[], Awaitable[None]]) -> None:
+    """Hold the namespace's sites. After a failure the hold stays, for the retry or undo that takes it over."""
+    failure = None
+    with trio.CancelScope() as scope:
+        async with holding_sites(deps, namespace, holder):
+            try:
+                await work()
+            except Orchestr8Error as error:
+                failure = error
+                scope.cancel()
+                await trio.lowlevel.checkpoint()
     if failure is not None:
         raise failure

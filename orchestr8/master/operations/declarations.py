@@ -66,6 +66,15 @@ def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
     yield from scope.followers()
 
 
+def declare_rewind(view: View, operation: Operation) -> Iterator[Use]:
+    """Only the history tells what belonged to the application, so a rewind takes its whole namespace."""
+    scope, state = _Scope(view, operation), operation.status.state or {}
+    yield from scope.replaced_claims(scope.claim_names())
+    yield from scope.workloads(scope.all_workloads, CHANGES)
+    yield from (Use(kind, name, CHANGES, ("spec", "start", "delete")) for kind, _, name in state.get("workloads", ()))
+    yield from (Use("Deployment", scope.name, CHANGES), Use(CLUSTER, _REBOOTS, NEEDS), *_last_nodes(view))
+
+
 def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     """Until it commits, a release only builds and plans, which no edit can break."""
     scope, status = _Scope(view, operation), operation.status

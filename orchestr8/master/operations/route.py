@@ -143,7 +143,8 @@ async def start_child(run: OperationRun, spec: OperationSpec) -> str:
     """
     deps, parent = run.deps, run.operation.obj.metadata
     for each in operations_in(deps.store.view(), parent.namespace):
-        if each.spec.target == spec.target and is_generated_for(each.obj.metadata.uid, parent.uid):
+        is_same = (each.spec.target, each.spec.parameters) == (spec.target, spec.parameters)
+        if is_same and is_generated_for(each.obj.metadata.uid, parent.uid):
             return each.name
     owned = dataclasses.replace(deps, names=deps.names.for_owner(parent.uid))
     child = new_operation(owned, deps.store.view(), run.requester, parent.namespace, spec).with_status(uses=())

@@ -61,10 +61,14 @@ def commit_release(
     sealed_request, sealed_checkout = (conceal(view, each, deps.names.uid()) for each in (request, checkout))
     spec = operation_spec(RELEASE, f"deployment/{name}", ReleaseParameters(sealed_request, "", sealed_checkout))
     operation = new_operation(deps, view, requester, namespace, spec)
+    start = TransactionStep((unchanged(operation.obj),), (put(operation.obj),))
+    return operation, combined_step(start, cancel_pushes_step(view, namespace, name))
+
+
+def cancel_pushes_step(view: View, namespace: str, name: str) -> TransactionStep:
     earlier = deployment_operations(view, RELEASE, namespace, name)
     outdated = (each for each in earlier if each.spec.parameters.get("checkout") and not each.status.committed)
-    steps = filter(None, (cancel_step(each, view) for each in outdated))
-    return operation, combined_step(TransactionStep((unchanged(operation.obj),), (put(operation.obj),)), *steps)
+    return combined_step(*filter(None, (cancel_step(each, view) for each in outdated)))
 
 
 async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None:
@@ -77,6 +81,8 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
         current = with_outcomes(view, current)
         assert current.application is not None
         followed = current.application
+        if followed.is_paused:
+            return None
         if any((each.commit, each.generation) == (commit, followed.generation) for each in followed.releases[:1]):
             return None
         options = reveal(view, followed.options, FollowRequest)

@@ -198,6 +198,7 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
     - ``options``: an encrypted FollowRequest.
     - ``has_new_options``: no release with these options has succeeded yet, so the Deployment does not have them.
     - ``generation``: counts the requests to release the newest commit again. ``options_generation`` set the options.
+    - ``paused_generation``: set by a rewind. No commit is released until a request raises ``generation``.
     - ``releases``: newest first. ``released`` is the last one that succeeded.
     - ``branches``: the commit of each branch that gets a preview. ``excess_branches`` counts those over the limit.
     """
@@ -206,11 +207,16 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
     has_new_options: bool = True
     generation: int = 0
     options_generation: int = 0
+    paused_generation: int | None = None
     releases: tuple[CommitRelease, ...] = ()
     released: CommitRelease | None = None
     branches: dict[str, str] = {}
     excess_branches: int = 0
     previews: tuple[BranchPreview, ...] = ()
+
+    @property
+    def is_paused(self) -> bool:
+        return self.paused_generation == self.generation
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

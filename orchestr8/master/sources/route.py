@@ -142,12 +142,12 @@ async def store_source(
     return _to_json(deps, user, source) | (webhook if source.webhook_digest == _digest(token) else {})
 
 
-async def restore_source(deps: FeatureDeps, call: Call, source: Source) -> None:
+async def restore_source(deps: FeatureDeps, user: Identity, source: Source) -> None:
     """Store a deleted source again. The caller must have checked that it may act as the source's owner."""
 
     def restored(before: Source | None) -> Source:
-        _require_writer(deps.store.view(), call.identity, source.namespace)
-        _check_may_store(deps.store.view(), call.identity, source.namespace, source.spec, is_new=before is None)
+        _require_writer(deps.store.view(), user, source.namespace)
+        _check_may_store(deps.store.view(), user, source.namespace, source.spec, is_new=before is None)
         return before or source
 
     await _change(deps, source.namespace, source.name, restored)
@@ -244,6 +244,7 @@ def _to_json(deps: FeatureDeps, user: Identity, source: Source) -> dict[str, Any
     del document["webhookDigest"], document["status"]["jobs"], document["status"]["sealedError"]
     if followed := document.pop("application"):
         shown = {field: followed[field] for field in ("generation", "releases", "previews", "excessBranches")}
+        shown["isPaused"] = followed["pausedGeneration"] == followed["generation"]
         document["application"] = shown | {"isOverridden": is_overridden(deps.store.view(), source)}
     return document | {"owner": source.owner.user}
 

@@ -18,6 +18,7 @@ from orchestr8.api.operation import (
     FAILED,
     MOVE,
     RESTORE,
+    REWIND,
     ROLLBACK,
     WARNING,
     WORK_FAILED,
@@ -170,7 +171,7 @@ def _repair_command(operation: Operation) -> str:
     if operation.spec.type == RESTORE:
         entries = "orchestr8 volume list --deleted"
         return f"orchestr8 volume restore {target} -n {namespace} --from ENTRY  # the previous data is in: {entries}"
-    if operation.spec.type == ROLLBACK:
+    if operation.spec.type in (ROLLBACK, REWIND):
         return f"orchestr8 rollback {target} -n {namespace} --to-point {operation.status.result['undoPoint']}"
     return ""
 
@@ -241,7 +242,7 @@ async def _probe_patiently(run: OperationRun, host: str) -> ProxyResult | None:
 
 def _affected_pods(view: View, operation: Operation) -> list[Pod]:
     pods, spec = filter(is_active, view.list(Pod, operation.namespace)), operation.spec
-    if spec.type == ROLLBACK:  # of every volume in the namespace that has snapshots
+    if spec.type in (ROLLBACK, REWIND):  # of every volume in the namespace that has snapshots
         target = spec.target.replace("/", f" {operation.namespace}/")
         return [pod for pod in pods if claims_of(pod) or top_owner(view, pod) == target]
     if spec.type == DATABASE_RESTORE:

@@ -20,6 +20,8 @@ from orchestr8.rpc.service import MASTERS
 
 USAGE_PAGE_NAMES = 1_000
 
+PERIODIC_PREFIX = "periodic-"  # of the snapshots that a node takes by itself while a volume changes
+
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The volume to replace. A released master sends only ``name``."""
@@ -76,6 +78,10 @@ class SnapshotReference(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     volume: str
     id: str
 
+    @property
+    def is_periodic(self) -> bool:
+        return self.id.startswith(PERIODIC_PREFIX)
+
 
 class SnapshotRequest(SnapshotReference, frozen=True, kw_only=True):
     automatic: bool = False  # the node deletes such snapshots when it needs room
@@ -100,6 +106,7 @@ class TrimmedSnapshot(msgspec.Struct, frozen=True):
 
 class SnapshotQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     volume: str = ""  # selects the snapshots of its current data, or all snapshots on the node if it is empty
+    entry: str = ""  # selects those of a trash entry instead; released workers ignore it
 
 
 class SnapshotListing(msgspec.Struct, frozen=True):

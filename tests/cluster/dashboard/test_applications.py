@@ -74,7 +74,7 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         button(head, "Roll back").click()
         choice = dialog.get_by_label("Revision", exact=True)
         expect(choice.get_by_role("option")).to_contain_text([WEB, "failed release"])
-        _current, *offered = re.findall(r"^\d+", cli("rollback", "app/notes", "--dry-run"), re.MULTILINE)
+        _current, *offered = re.findall(r"^\d+(?= )", cli("rollback", "app/notes", "--dry-run"), re.MULTILINE)
         assert [each.get_attribute("value") for each in choice.get_by_role("option").all()] == offered
         expect(choice).to_have_value(offered[0])
         submit(tab, "Roll back")
@@ -85,6 +85,25 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         submit(tab, "Delete")
         expect(page.locator("main")).to_contain_text("No applications in home yet")
         assert not here.objects("Deployment") and here.get("PersistentVolumeClaim", "notes-data")
+
+
+@pytest.mark.slow
+def test_change_is_rewound_from_the_timeline(cluster, visit):
+    with space(cluster.api, "rewound") as here:
+        here.create(MEMBER_BINDING)
+        cluster.cli("deploy", "--name=notes", "--port=8080", "--image", WEB, "-e", "MODE=red", "-n", here.name)
+        tab = visit("member", "apps/rewound/notes")
+        cluster.cli("set", "env", "app/notes", "MODE=blue", "-n", here.name)
+        open_tab(tab, "Timeline")
+        expect(row(tab, "Timeline", WEB)).to_contain_text("release")
+        tab.check_accessibility()
+        button(row(tab, "Timeline", "blue"), "Rewind to before").click()
+        dialog = tab.page.get_by_role("dialog")
+        expect(dialog).to_contain_text("blue → red")
+        button(dialog, "Rewind").click()
+        expect(dialog).to_be_hidden(timeout=RELEASE_MS)
+        expect(row(tab, "Timeline", "blue → red")).to_be_visible()
+        assert {"name": "MODE", "value": "red"} in _container(here, "notes")["env"]
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -81,8 +82,12 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     assert ("failure" in done, done["verified"].get("error")) == (False, None)
     event_when(space, "data", "BackupVerified", done["last"]["id"])
     assert "BackupPruneFailed" not in space.events("data")
+    # A week's first backup and each hour's last one always stay, so pruning needs another in the manual one's hour.
+    until("the hour is not about to end", lambda: time.time() % 3600, holds=lambda it: it < 3540, seconds=90)
+    make_due()
+    until("another backup is made", status, holds=lambda it: it["last"]["id"] != done["last"]["id"], seconds=90)
     assert volume("backup", "data").endswith("(live copy)\n")
-    scheduled, manual = volume("list-backups", "data").splitlines()[1:]
+    scheduled, _, manual = volume("list-backups", "data").splitlines()[1:]
     assert (scheduled.split()[0], scheduled.split()[-2:]) == (done["last"]["id"], ["scheduled", "current"])
     assert manual.split()[-2:] == ["manual", "current"]
 
@@ -105,7 +110,7 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     cluster.lab[node].power_off()
     cluster.repair()
     kept = [each["id"] for each in json.loads(volume("list-backups", "data", "-o", "json"))["backups"]]
-    assert (len(kept), kept[0]) == (3, manual.split()[0])
+    assert (len(kept), kept[:2]) == (4, [scheduled.split()[0], manual.split()[0]])
 
     key = tmp_path / "key"
     key.write_text(cluster.masters[0].run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)

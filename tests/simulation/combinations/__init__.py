@@ -1,0 +1,1 @@
+from tests.simulation.combinations import rewinds  # noqa: F401 - it registers its actions

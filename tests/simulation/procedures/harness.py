@@ -195,6 +195,7 @@ async def simulated_cluster(
             await world.start()
             await cluster.wait_for("a master has set up the cluster", lambda: key_sync.may_publish(cluster.view))
             await _publish_recovery_key(world)
+            await cluster.wait_for("the workers have joined", lambda: len(cluster.view.stored_list("Node")) == 2)
             await cluster.run("wait node --all --for condition=Ready")
             yield cluster
             nursery.cancel_scope.cancel()

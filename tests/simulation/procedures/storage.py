@@ -5,6 +5,7 @@ A volume holds one log. Each ``echo TEXT >> FILE`` of a pod appends a line, to w
 
 from __future__ import annotations
 
+import itertools
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
 from contextlib import aclosing, asynccontextmanager
@@ -20,9 +21,17 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
+from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
-from orchestr8.rpc.methods.volumes import ChangeSummary, CloneRequest, SnapshotInfo, SnapshotReference, SnapshotRequest
+from orchestr8.rpc.methods.volumes import (
+    PERIODIC_PREFIX,
+    ChangeSummary,
+    CloneRequest,
+    SnapshotInfo,
+    SnapshotReference,
+    SnapshotRequest,
+)
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.host.volumes.base import FreeSpace, FrozenFiles, VolumeFailed
 from tests.fakes.volumes import FakeVolumes, NoDisks
@@ -36,6 +45,7 @@ class _Snapshots(NoDisks):
     def __init__(self, volumes: _Volumes, clock: Clock) -> None:
         self._volumes, self._clock = volumes, clock
         self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
+        self._last_periodic: dict[str, bytes] = {}
         self.restored: list[list[str]] = []
 
     async def clone(self, request: CloneRequest) -> FileNotes:
@@ -55,7 +65,21 @@ class _Snapshots(NoDisks):
 
     async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         await trio.lowlevel.checkpoint()
-        return [info for info, _ in self.taken.values() if volume in ("", info.volume)]
+        return [info for (place, _), (info, _) in self.taken.items() if volume in ("", place)]
+
+    list_trashed_snapshots = list_snapshots
+
+    def move(self, source: str, target: str) -> None:
+        """Snapshots travel with their data between a volume and a trash entry."""
+        self.taken = {(target if place == source else place, name): each for (place, name), each in self.taken.items()}
+        self._last_periodic.pop(source, None)
+
+    async def take_periodic(self, volume: str) -> None:
+        await trio.lowlevel.checkpoint()
+        if (data := self._volumes.data.get(volume)) not in (None, self._last_periodic.get(volume)):
+            now, self._last_periodic[volume] = self._clock.now(), data
+            info = SnapshotInfo(volume=volume, id=f"{PERIODIC_PREFIX}{now:%d%H%M%S%f}", automatic=True, created_at=now)
+            self.taken[volume, info.id] = info, data
 
     async def trim_automatic(self, volume: str) -> list[Any]:
         await trio.lowlevel.checkpoint()
@@ -80,6 +104,16 @@ class _Volumes(FakeVolumes):
         super().__init__()
         self.root, self.disks = f"/fake/{node}", _Snapshots(self, clock)
         self.copy_seconds, self.transfer_seconds = 1.5, 0.0
+        self._clock = clock
+
+    def move_to_trash(self, name: str, origin: TrashOrigin) -> None:
+        self.trash.now = self._clock.now()
+        super().move_to_trash(name, origin)
+        self.disks.move(name, next(reversed(self.trash.kept)))
+
+    async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
+        await super().undelete(name, entry_id, replaced)
+        self.disks.move(entry_id, name)
 
     @asynccontextmanager
     async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
@@ -151,8 +185,10 @@ class SimStorage:
         self.restored_snapshots: list[list[str]] = []
         self._world = world
         self._volumes = {name: _Volumes(name, world.clock) for name in world.workers}
+        numbers = itertools.count(1)  # real entries have random IDs, which differ between nodes
         for name, worker in world.workers.items():
             worker.host.volumes, worker.runtime.append_to_mount = self._volumes[name], self._append
+            self._volumes[name].trash.numbers = numbers
             self._volumes[name].disks.restored = self.restored_snapshots
         package = "orchestr8.worker.agent.storage"
         monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
@@ -182,7 +218,7 @@ class SimStorage:
         """Return the lines in the newest snapshot of a claim's volume, as the pods wrote them."""
         volume = self.volume(claim)
         taken = self._volumes[storage.node_of(volume)].disks.taken.values()
-        *_, data = (data for info, data in taken if info.volume == volume.metadata.name)
+        *_, data = (data for info, data in taken if info.volume == volume.metadata.name and not info.is_periodic)
         return [line.rpartition(" #")[0] for line in data.decode().splitlines()]
 
     def trashed_lines(self) -> set[str]:

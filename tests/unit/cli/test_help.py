@@ -30,7 +30,7 @@ def subcommands(name: str) -> dict[str, click.Command]:
 def test_everyday_commands_come_first_and_aliases_last():
     first, *_, last = help_sections().items()
     assert first[0] == "Everyday commands" and first[1][:5] == ["apply", "get", "describe", "logs", "exec"]
-    assert last == ("Aliases", ["cert", "rollback"])
+    assert last == ("Aliases", ["cert"])
 
 
 def test_every_command_is_in_exactly_one_short_section():
@@ -78,10 +78,10 @@ def test_cert_and_certificate_have_the_same_subcommands():
     assert set(subcommands("certificate")) == {"approve", "deny", "status", "rotate-ca", "revoke", "ingress-ca", "dns"}
 
 
-def test_rollout_undo_has_every_option_of_rollback():
+def test_rollout_undo_has_every_option_of_rollback_for_workloads():
     rollback = main.get_command(click.Context(main), "rollback")
     undo_options = {option for each in subcommands("rollout")["undo"].params for option in each.opts}
-    assert {option for each in rollback.params for option in each.opts} <= undo_options
+    assert {option for each in rollback.params for option in each.opts} - undo_options == {"--at"}
 
 
 def test_every_parameter_of_a_command_function_is_declared():

@@ -45,6 +45,7 @@ import { LiveApplication, referenceOf } from "./live.js";
 import { releaseLine, releasesTab } from "./releases.js";
 import { rollBackApplicationButton } from "./rollback.js";
 import { APPLICATION, healthOf, lastBackupOf, urlLink } from "./summary.js";
+import { timelineTab } from "./timeline.js";
 
 const PROJECT = "compose.orchestr8.io/project";
 
@@ -70,6 +71,7 @@ export default async function (page) {
   const all = {
     Overview: overviewTab,
     Releases: releasesTab,
+    Timeline: timelineTab,
     Logs: logsTab,
     Variables: variablesTab,
     Domains: domainsTab,

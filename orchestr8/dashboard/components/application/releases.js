@@ -19,7 +19,7 @@ export function releaseLine(app, release) {
 /** @param {Page} page */
 export async function releasesTab(app, page) {
   const { namespace, name } = app.metadata;
-  const targets = () => [`application/${name}`, `deployment/${name}`, ...(app.status.workloads ?? [])];
+  const targets = () => [`app/${name}`, `application/${name}`, `deployment/${name}`, ...(app.status.workloads ?? [])];
   const recent = await operationList(
     { ...page, namespace },
     {

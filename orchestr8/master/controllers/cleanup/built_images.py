@@ -1,4 +1,4 @@
-"""Delete finished build pods, and built images that no workload or rollback revision refers to. Pure.
+"""Delete finished build pods, and built images that no workload or revision has referred to for a week. Pure.
 
 A private image also stops belonging to a deleted namespace, so that a new namespace of that name does not get it.
 Images that an operator loaded do not have the build label and are never deleted.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
@@ -28,6 +29,7 @@ _REVISIONS = ("ReplicaSet", "ControllerRevision")
 # If the tag were required, a long text without one would be scanned again from each "localhost/" in it.
 _IMAGE_NAME = re.compile(rb"localhost/[\w./-]+(?::[\w.-]+)?")
 _CHECK_INTERVAL = timedelta(minutes=10)
+_UNUSED_SINCE = "orchestr8.io/unused-since"
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
@@ -42,9 +44,15 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     cutoff = now.wall - timedelta(seconds=limits.BUILT_IMAGE_KEEP_SECONDS)
     old = [each for each in built if last_requested(each, now.wall) < cutoff]
     used = _images_in_use(view) if old else set()
-    unused = [each for each in old if used.isdisjoint(each.spec.names)]
-    disowned = (_without_deleted_namespaces(view, each) for each in images if each not in unused)
-    return Plan((*map(Remove, unused), *map(Update, filter(None, disowned))), wake_at=now.wall + _CHECK_INTERVAL)
+    unused = {each.metadata.name for each in old if used.isdisjoint(each.spec.names)}
+    marked = [each for each in old if each.metadata.name in unused and _UNUSED_SINCE in each.metadata.annotations]
+    expired = list(_expired(marked, now))
+    changed = (
+        _without_deleted_namespaces(view, each) or _with_mark(each, now, is_unused=each.metadata.name in unused)
+        for each in images
+        if each not in expired
+    )
+    return Plan((*map(Remove, expired), *map(Update, filter(None, changed))), wake_at=now.wall + _CHECK_INTERVAL)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -60,6 +68,23 @@ def affected(change: Change, view: View) -> Iterator[Key]:
 
 def all_keys(view: View) -> Iterable[Key]:
     return (_ALL_IMAGES, *(each.key for each in view.stored_list("Pod") if BUILD_LABEL.encode() in each.json))
+
+
+def _expired(unused: Iterable[LoadedImage], now: Moment) -> Iterator[LoadedImage]:
+    """A rewind may need an unused image, but such images must leave a namespace room for new builds."""
+    counts = Counter[str]()
+    for image in sorted(unused, key=lambda each: _noted_time(each, _UNUSED_SINCE, now.wall), reverse=True):
+        counts[owners := image.metadata.annotations.get(PRIVATE_TO, "")] += 1
+        seconds = (now.wall - now.skipped - _noted_time(image, _UNUSED_SINCE, now.wall)).total_seconds()
+        if seconds > limits.REWIND_SECONDS or counts[owners] > limits.BUILT_IMAGES // 2:
+            yield image
+
+
+def _with_mark(image: LoadedImage, now: Moment, *, is_unused: bool) -> LoadedImage | None:
+    annotations = dict(image.metadata.annotations)
+    if (annotations.pop(_UNUSED_SINCE, None) is not None) == is_unused:
+        return None
+    return with_metadata(image, annotations=annotations | ({_UNUSED_SINCE: now.wall.isoformat()} if is_unused else {}))
 
 
 def _without_deleted_namespaces(view: View, image: LoadedImage) -> LoadedImage | None:
@@ -79,9 +104,13 @@ def _is_finished_build(pod: Pod) -> bool:
 
 
 def last_requested(image: LoadedImage, now: datetime) -> datetime:
+    return _noted_time(image, REQUESTED_AT, now)
+
+
+def _noted_time(image: LoadedImage, annotation: str, now: datetime) -> datetime:
     created = image.metadata.creation_timestamp or now
     with contextlib.suppress(ValueError, TypeError):
-        return max(created, datetime.fromisoformat(image.metadata.annotations.get(REQUESTED_AT, "")))
+        return max(created, datetime.fromisoformat(image.metadata.annotations.get(annotation, "")))
     return created
 
 

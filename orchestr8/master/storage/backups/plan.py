@@ -17,6 +17,7 @@ from orchestr8.api.storage.backup_policy import BackupPolicy, is_opted_out
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, awaits_trial
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Retention
+from orchestr8.limits import REWIND_SECONDS
 from orchestr8.master.storage.access.serving_nodes import holds_volume, node_serving
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.volume_rules.backup_target import read_target
@@ -62,6 +63,8 @@ def retention(
     restic keeps only the last backup of each day, which would drop a manual backup made just before a risky change.
     ``last`` is therefore raised until it covers every recent manual backup. If the clock has ``skipped`` time, the
     current periods may not be real, so they displace no others.
+
+    An editor can change the policy, so ``hourly`` always covers the range of a rewind, and one backup before it.
     """
     keep = Retention(**(policy.keep or {}))
     if skipped:
@@ -71,7 +74,9 @@ def retention(
         made_at = min(made_at, backup.at)  # whatever its date, a backup is older than the next one
         if backup.is_manual and now - skipped - made_at < _KEEP_MANUAL_FOR:
             covered = count
-    return msgspec.structs.replace(keep, last=max(keep.last, covered))
+    since = now - skipped - dt.timedelta(seconds=REWIND_SECONDS)
+    hours = {each.at.timestamp() // 3600 for each in backups if each.at >= since}
+    return msgspec.structs.replace(keep, last=max(keep.last, covered), hourly=max(keep.hourly, len(hours) + 1))
 
 
 def is_gone(last: CompletedBackup | None, backups: Sequence[BackupRecord]) -> bool:

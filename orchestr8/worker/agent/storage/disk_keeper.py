@@ -1,4 +1,4 @@
-"""Keeps space free in each ``disk`` volume of this node, and reports those that have an outdated layout.
+"""The upkeep of this node's ``disk`` volumes: periodic snapshots, free space, and reports of outdated layouts.
 
 A volume that runs low on space first loses its oldest automatic snapshots, and is then compacted. The other order would
 free nothing, because a snapshot holds the overwritten data too. A volume that is about to grow keeps its snapshots.
@@ -16,6 +16,7 @@ from orchestr8.api.storage import growth
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
 from orchestr8.api.storage.volume import BUSY, RESTORE_POINT_DELETED, PersistentVolume
 from orchestr8.error_boundary import raising
+from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.rpc.methods.volumes import TrimmedSnapshot
@@ -34,6 +35,7 @@ class DiskKeeper:
         self._disks = context.host.volumes.disks
         self._kept: set[str] = set()
         self._growth_deadlines: dict[str, tuple[int, float]] = {}  # by volume, with the size that it wants to exceed
+        self._next_snapshots: dict[str, tuple[str, float]] = {}  # by volume, with its resourceVersion
 
     async def run(self) -> None:
         """Run until cancelled. Each volume has its own task, because a compaction is long and a copy can freeze."""
@@ -55,6 +57,7 @@ class DiskKeeper:
                         for trimmed in () if self._awaits_growth(volume) else await self._disks.trim_automatic(name):
                             self._record_deletion(volume, trimmed)
                         await self._report_layout(volume)
+                        await self._snapshot_if_due(volume)
                     await self._disks.compact(name)
                     await self._disks.wait_until_low_on_space(name, _RESYNC_SECONDS)
         except VolumeFailed as error:
@@ -62,6 +65,20 @@ class DiskKeeper:
         finally:
             self._kept.discard(name)
             self._growth_deadlines.pop(name, None)
+            self._next_snapshots.pop(name, None)
+
+    async def _snapshot_if_due(self, volume: PersistentVolume) -> None:
+        """A change of the object makes a snapshot due at once, because a restore may have replaced the data."""
+        name, version = volume.metadata.name, volume.metadata.resource_version or ""
+        last_version, due = self._next_snapshots.get(name, ("", 0.0))
+        if version == last_version and trio.current_time() < due:
+            return
+        self._next_snapshots[name] = version, trio.current_time() + PERIODIC_SNAPSHOT_SECONDS
+        try:
+            await self._disks.take_periodic(name)
+        except VolumeFailed as error:
+            regarding = EventSubject("PersistentVolume", name, uid=volume.metadata.uid)
+            self._context.outbox.event(regarding, "Warning", "SnapshotFailed", f"No periodic snapshot: {error.message}")
 
     def _awaits_growth(self, volume: PersistentVolume) -> bool:
         """Return whether the volume has just asked for more space, which a fast migration may need before it comes."""

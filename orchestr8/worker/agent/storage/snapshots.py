@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import trio
 
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.host.volumes.base import volume_failures
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.storage.changes import summarize_changes
 from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, bind_volume_request
@@ -33,6 +35,8 @@ class SnapshotService:
         await DiskKeeper(self._context).run()
 
     async def _list(self, query: volume_rpc.SnapshotQuery) -> volume_rpc.SnapshotListing:
+        if query.entry:
+            return volume_rpc.SnapshotListing(await self._disks.list_trashed_snapshots(query.entry))
         return volume_rpc.SnapshotListing(await self._disks.list_snapshots(query.volume))
 
     async def _changes(self, snapshot: volume_rpc.SnapshotReference) -> volume_rpc.ChangeSummary:
@@ -44,3 +48,5 @@ class SnapshotService:
     async def _roll_back(self, snapshot: volume_rpc.SnapshotReference) -> None:
         await self._replacer.wait_until_replaceable(snapshot.volume)
         await self._disks.roll_back(snapshot)
+        with suppress(VolumeFailed):  # until the next snapshot, a rewind would choose the data that was just replaced
+            await self._disks.take_periodic(snapshot.volume)

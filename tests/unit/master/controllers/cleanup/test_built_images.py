@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -12,7 +12,7 @@ from orchestr8.api.images.builds import BUILD_LABEL, REQUESTED_AT
 from orchestr8.api.images.loaded_image import PRIVATE_TO
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cleanup import built_images
-from orchestr8.store.plan import Plan, Remove, Update
+from orchestr8.store.plan import Remove, Update
 from tests.support.apiserver.local_api import LocalStore
 
 NOW = datetime(2026, 2, 1, tzinfo=UTC)
@@ -61,4 +61,15 @@ def test_only_old_built_images_without_a_workload_or_revision_are_deleted() -> N
     (key,) = built_images.all_keys(view)
     plan, unused = built_images.decide(view, key, Moment(NOW, 0)), view.stored("LoadedImage", "", "a-unused")
     assert unused is not None and plan.wake_at is not None
-    assert plan == Plan((Remove(unused.obj),), wake_at=plan.wake_at)
+    (mark,) = plan.writes
+    assert isinstance(mark, Update) and mark.obj.metadata.name == "a-unused"
+    store.put(mark.obj)
+
+    def deleted_after(days: float) -> list[str]:
+        writes = built_images.decide(store.view(), key, Moment(NOW + timedelta(days=days), 0)).writes
+        return [each.obj.metadata.name for each in writes if isinstance(each, Remove)]
+
+    assert (deleted_after(6.9), deleted_after(7.1)) == ([], ["a-unused"])
+    store.put(codec.from_builtins("Deployment", {**named, **spec("a-unused")}))
+    (unmark,) = built_images.decide(store.view(), key, Moment(NOW, 0)).writes
+    assert not unmark.obj.metadata.annotations and deleted_after(7.1) == []

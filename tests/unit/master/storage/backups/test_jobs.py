@@ -458,6 +458,13 @@ async def test_retention_covers_a_recent_manual_backup(world: World, autojump_cl
     assert world.params("backup.prune")[-1]["keep"]["last"] == 1
 
 
+async def test_short_retention_keeps_each_hour_of_a_week(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {SCHEDULE: "@every 24h", RETENTION: "last=1"})
+    await world.lead(10 * DAY)
+    hourly = [each["keep"]["hourly"] for each in world.params("backup.prune")]
+    assert hourly[:7] == [2, 3, 4, 5, 6, 7, 8] and hourly[-1] in (8, 9)  # one is almost exactly a week old
+
+
 async def test_listing_marks_earlier_volumes(world: World, autojump_clock: MockClock) -> None:
     world.add("data")
     world.backups.append({"id": "old", "at": "2020-01-01T00:00:00Z", "volumeUid": "earlier"})

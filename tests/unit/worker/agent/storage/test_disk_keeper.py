@@ -35,6 +35,8 @@ class FullDisk:
     async def compact(self, volume):
         pass
 
+    take_periodic = compact
+
     async def has_outdated_layout(self, volume):
         return None
 

@@ -21,7 +21,7 @@ _FILE_SYSTEM_INFO = 0x8400941F
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
 _OWN_TREE, _ROOT_TREE, _TOP_INODE, _ORPHANS = 0, 1, 256, _LAST - 4
-_ORPHAN_ITEM, _EXTENT_DATA, _ROOT_REFERENCE = 48, 108, 156
+_ORPHAN_ITEM, _EXTENT_DATA, _ROOT_ITEM, _ROOT_REFERENCE = 48, 108, 132, 156
 _PREALLOCATED, _SHARED = 2, 0x2000
 _FORCE_REWRITE, _START_WRITING = 1, 2
 _ARGUMENT_BYTES, _FIEMAP_EXTENTS = 4096, 1024
@@ -31,6 +31,7 @@ _INFO = struct.Struct("=16x16s992x")  # struct btrfs_ioctl_fs_info_args: the UUI
 _SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
 _SEARCH_HEADER = struct.Struct("=16xQ4xI")  # offset, length
 _LOOKUP = struct.Struct("=QQ4080s")  # tree, inode, path
+_ROOT = struct.Struct("<295xQ")  # struct btrfs_root_item: ctransid
 _REFERENCE = struct.Struct("<Q10x")  # struct btrfs_root_ref: the directory; the name follows
 _FILE_EXTENT = struct.Struct("<16xB3xB4Q")  # struct btrfs_file_extent_item, unless its data is inline
 _RANGE = struct.Struct("=3QI20x")  # struct btrfs_ioctl_defrag_range_args: start, length, flags, threshold
@@ -78,6 +79,13 @@ def find_nested_subvolume(subvolume: Path) -> str:
             _, directory = _look_up(descriptor, tree, *_REFERENCE.unpack_from(item))
             return os.fsdecode(directory + item[_REFERENCE.size :])
     return ""
+
+
+def read_last_change(subvolume: Path) -> int:
+    """Return the last committed transaction that changed a file. A snapshot inherits the number from its source."""
+    with opened(subvolume) as descriptor:
+        tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
+        return max(int(_ROOT.unpack_from(item)[0]) for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_ITEM))
 
 
 def is_deleting_subvolumes(mount_point: Path) -> bool:

@@ -49,6 +49,12 @@ class LinuxDisks:
     async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         return await self._in_thread(self._list_snapshots, volume)
 
+    async def list_trashed_snapshots(self, entry_id: str) -> list[volume_rpc.SnapshotInfo]:
+        return await self._in_thread(lambda: snapshots.list_snapshots(self._directories.trash.generation(entry_id)))
+
+    async def take_periodic(self, volume: str) -> None:
+        await self._in_upkeep_thread(self._take_periodic, volume)
+
     async def delete_snapshot(self, snapshot: volume_rpc.SnapshotReference) -> None:
         await self._in_thread(self._delete_snapshot, snapshot)
 
@@ -143,7 +149,7 @@ class LinuxDisks:
         found = [
             snapshot
             for generation in self._directories.generations()
-            for snapshot in snapshots.list_snapshots(generation)
+            for snapshot in snapshots.list_snapshots(generation, with_periodic=False)
             if not snapshot.automatic or generation.parent.parent == self._directories.root
         ]
         return sorted(found, key=lambda snapshot: snapshot.order)
@@ -173,11 +179,13 @@ class LinuxDisks:
 
     def _trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         with self._directories.lock(volume):
-            if not self._directories.exists(volume):
-                return []
-            if any(each.automatic for each in snapshots.list_snapshots(self._directories.generation(volume))):
-                return snapshots.trim_automatic(self._mounted(volume))
-            return []
+            disk = self._mounted_btrfs(volume)
+            return snapshots.trim_automatic(disk) if disk is not None else []
+
+    def _take_periodic(self, volume: str) -> None:
+        with self._directories.lock(volume):
+            if (disk := self._mounted_btrfs(volume)) is not None:
+                snapshots.take_periodic(disk, volume)
 
     def _has_outdated_layout(self, volume: str) -> bool | None:
         with self._directories.lock(volume):

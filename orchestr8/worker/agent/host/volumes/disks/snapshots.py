@@ -25,29 +25,33 @@ import msgspec
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.validation import syntax
 from orchestr8.errors import says_disk_is_full
-from orchestr8.rpc.methods.volumes import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
+from orchestr8.rpc.methods.volumes import PERIODIC_PREFIX, SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
+from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.agent.host.volumes.disks.space import is_low_on_space
+from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace, is_low_on_space
+from orchestr8.worker.agent.host.volumes.disks.thinning import choose_surplus
 
 AUTOMATIC_SNAPSHOTS_MAX = 10
 _SNAPSHOTS_MAX = 250
+_PERIODIC_MAX, _PERIODIC_MAX_IF_HALF_FULL = 120, 24
 _PATH_CHARS = 200
 _MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
 
 
-def list_snapshots(generation: Path) -> list[SnapshotInfo]:
+def list_snapshots(generation: Path, *, with_periodic: bool = True) -> list[SnapshotInfo]:
     """Return a generation's snapshots, oldest first. It does not have to be mounted, or of the class ``disk``."""
     if not is_disk(generation):
         return []
-    markers = (path for path in _marker_directory(generation).glob("*") if not path.name.startswith("."))
+    skipped = (".",) if with_periodic else (".", PERIODIC_PREFIX)
+    markers = (path for path in _marker_directory(generation).glob("*") if not path.name.startswith(skipped))
     snapshots = (msgspec.json.decode(path.read_bytes(), type=SnapshotInfo) for path in markers)
-    return sorted(snapshots, key=lambda snapshot: snapshot.created_at)
+    return sorted(snapshots, key=lambda snapshot: snapshot.order)
 
 
 def has_snapshot(generation: Path, snapshot_id: str) -> bool:
@@ -60,18 +64,41 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     marker, existing = _marker(disk.generation, request.id), list_snapshots(disk.generation)
     if same := [snapshot for snapshot in existing if snapshot.id == request.id]:
         return same[0]
-    if len(existing) >= _SNAPSHOTS_MAX:
+    if sum(each.automatic == request.automatic for each in existing) >= _SNAPSHOTS_MAX:
         raise VolumeFailed(f"the volume already has {_SNAPSHOTS_MAX} snapshots, which is the limit: delete some first")
     subvolume = _subvolume(disk, request.id)
     _delete_subvolume(subvolume)
     _snapshot_current_data(disk, subvolume)
-    info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=dt.datetime.now(dt.UTC))
+    now = dt.datetime.now(dt.UTC)
+    order = order_after(now, (each.order for each in existing))
+    info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=now, ordered_at=order)
     marker.parent.mkdir(exist_ok=True)
     sync_directory(disk.generation)
     if (shared := disk.mount_point / _MARKERS).is_dir():
         replace_file(shared / request.id, msgspec.json.encode(info))
     replace_file(marker, msgspec.json.encode(info))
     return info
+
+
+def take_periodic(disk: VolumeDisk, volume: str) -> None:
+    """Take a snapshot if the files have changed since the last periodic one, and thin out the earlier ones."""
+    periodic = [each for each in list_snapshots(disk.generation) if each.is_periodic]
+    if is_low_on_space(disk.mount_point) or (periodic and not _has_changed_since(disk, periodic[-1].id)):
+        return
+    request = SnapshotRequest(volume=volume, id=f"{PERIODIC_PREFIX}{uuid.uuid4().hex[:12]}", automatic=True)
+    periodic.append(create_snapshot(disk, request))
+    space = VolumeSpace.measure(disk.mount_point)
+    limit = _PERIODIC_MAX if 2 * space.free_bytes > space.total_bytes else _PERIODIC_MAX_IF_HALF_FULL
+    for index in choose_surplus([each.created_at.timestamp() for each in periodic], limit):
+        delete_snapshot(disk, periodic[index].id)
+
+
+def _has_changed_since(disk: VolumeDisk, snapshot_id: str) -> bool:
+    """A generation that has returned from the trash counts as changed, because the volume had other data meanwhile."""
+    if disk.generation.stat().st_ctime > (_marker_directory(disk.generation) / snapshot_id).stat().st_mtime:
+        return True
+    sync_file_system(disk.mount_point)
+    return btrfs.read_last_change(disk.files.parent) != btrfs.read_last_change(_subvolume(disk, snapshot_id))
 
 
 def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
@@ -157,8 +184,14 @@ def remove_leftovers(disk: VolumeDisk) -> None:
 
 
 def trim_automatic(disk: VolumeDisk) -> list[TrimmedSnapshot]:
-    """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them."""
-    automatic = [snapshot for snapshot in list_snapshots(disk.generation) if snapshot.automatic]
+    """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them.
+
+    Periodic snapshots give way first. They are not returned, because a busy volume loses one every few minutes.
+    """
+    for each in list_snapshots(disk.generation) if is_low_on_space(disk.mount_point) else ():
+        if each.is_periodic and is_low_on_space(disk.mount_point):
+            delete_snapshot(disk, each.id)
+    automatic = [snapshot for snapshot in list_snapshots(disk.generation, with_periodic=False) if snapshot.automatic]
     if automatic:  # a rollback first snapshots the present, which must not push out the snapshot that it restores
         restored = automatic[-1].note.get("restores")
         automatic[:-1] = sorted(automatic[:-1], key=lambda snapshot: snapshot.id == restored)

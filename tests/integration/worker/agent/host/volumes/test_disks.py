@@ -15,6 +15,7 @@ from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.config import WorkerSection, WorkerSettings
 from orchestr8.rpc.methods.volumes import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
+from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -264,3 +265,31 @@ async def test_a_copy_that_is_not_mounted_refuses_every_operation(volumes: Linux
     ):
         with pytest.raises(VolumeFailed, match="not the primary"):
             await operation()
+
+
+async def test_periodic_snapshots_follow_changes_and_give_way_first(volumes: LinuxVolumes) -> None:
+    async def count_after_tick() -> int:
+        await disks.take_periodic("pv")
+        return sum(each.is_periodic for each in await disks.list_snapshots("pv"))
+
+    files, disks = await create(volumes), volumes.disks
+    await disks.create_snapshot(SnapshotRequest(volume="pv", id="release", automatic=True))
+    assert (await count_after_tick(), await row(volumes), await count_after_tick()) == (1, "first", 1)
+    (files / "row").write_text("second")
+    assert (await count_after_tick(), await count_after_tick()) == (2, 2)
+    await disks.roll_back(SnapshotReference(volume="pv", id="release"))
+    assert (await count_after_tick(), await count_after_tick()) == (3, 3)
+
+    await volumes.remove(origin := TrashOrigin(volume="pv", reason=DELETED))
+    (entry,) = await volumes.trash.entries()
+    assert len(await disks.list_trashed_snapshots(entry.id)) == 4
+    await volumes.undelete("pv", entry.id, origin)
+    files = Path(await volumes.ensure_directory("pv", make=False))
+    assert (await count_after_tick(), await count_after_tick()) == (4, 4)
+
+    allocate(files / "old", os.statvfs(files).f_bavail * 2048)
+    assert await count_after_tick() == 5
+    (files / "old").unlink()
+    allocate(files / "new", os.statvfs(files).f_bavail * 4096 - 16 * MIB)
+    sync_file_system(files)
+    assert await trim(volumes) == [] and await snapshot_ids(volumes) == ["release"]

@@ -1,0 +1,120 @@
+"""Reconstruct a namespace's objects at an earlier time, and find those of one application."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterable
+
+import msgspec
+
+from orchestr8.api.operation import CLAIM
+from orchestr8.applications.clone import ISSUED_MARKS
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
+from orchestr8.applications.objects import Document, annotations_of
+from orchestr8.compose.membership import MEMBER_KINDS, application_of, referenced_names
+from orchestr8.errors import Conflict, Forbidden, Unavailable
+from orchestr8.manifests import export
+from orchestr8.master.apiserver.fairness.executor import TimeSlice
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.history.access import Reader
+from orchestr8.master.history.ledger import Ledger
+from orchestr8.master.history.recorder import History
+from orchestr8.master.rewind.stopping import resumed
+from orchestr8.store.command import Key
+
+
+class _Metadata(msgspec.Struct):
+    labels: dict[str, str] = {}
+
+
+class _Labelled(msgspec.Struct):
+    metadata: _Metadata
+
+
+class NamespaceVersion:
+    """The present objects of a namespace, with some changes taken back. Only the objects in use are fully decoded."""
+
+    def __init__(self, api: RequesterApi) -> None:
+        stored = (each for kind in MEMBER_KINDS for each in api.view.stored_list(kind, api.namespace))
+        # Pods keep using a claim that is being deleted.
+        self.json = {e.key: e.json for e in stored if e.kind == CLAIM or not e.obj.metadata.deletion_timestamp}
+        self._namespace = api.namespace
+        self.errors: dict[Key, Conflict | Forbidden] = {}
+
+    def find(self, key: Key) -> Document | None:
+        if key in self.errors:
+            raise self.errors[key]
+        if not self.json.get(key):
+            return None
+        document = resumed(msgspec.json.decode(self.json[key]))
+        followed = Key("Deployment", self._namespace, self._labels(key).get(FOLLOWS, ""))
+        if key.kind in FOLLOWER_KINDS and FOLLOWS not in self._labels(followed) and (main := self.find(followed)):
+            return updated_follower(document, main)  # the history omits that controller's writes
+        return document
+
+    def own_keys(self, application: str) -> set[Key]:
+        own = {key for key in self.json if application_of(self._labels(key)) == application}
+        names = {key.name for key in own if key.kind == "Deployment"}
+        own |= {key for key in self.json if self._labels(key).get(FOLLOWS) in names}
+        scalers = (key for key, json in self.json.items() if json and key.kind == "HorizontalPodAutoscaler")
+        targets = {key: msgspec.json.decode(self.json[key])["spec"]["scaleTargetRef"] for key in scalers}
+        return own | {key for key, each in targets.items() if Key(each["kind"], key.namespace, each["name"]) in own}
+
+    def member_keys(self, application: str) -> set[Key]:
+        """Return the objects of the application and its databases, and those that they refer to."""
+        keys = {key for key in self.own_keys(application) if key.kind != CLAIM}
+        secrets = {key.name for key in self._references(keys) if key.kind == "Secret"}
+        keys |= {key for key in self.json if key.kind != CLAIM and self._labels(key).get(DATABASE_LABEL) in secrets}
+        return keys | self._references(keys)
+
+    def is_generated(self, key: Key) -> bool:
+        found = self.find(key)
+        return found is not None and (
+            export.is_created_by_cluster(found) or not ISSUED_MARKS.isdisjoint(annotations_of(found))
+        )
+
+    def _references(self, keys: Iterable[Key]) -> set[Key]:
+        specs = (each.get("spec") for each in map(self.find, keys) if each)
+        return {Key(kind, self._namespace, name) for spec in specs for kind, name in referenced_names(spec)}
+
+    def _labels(self, key: Key) -> dict[str, str]:
+        return msgspec.json.decode(json, type=_Labelled).metadata.labels if (json := self.json.get(key)) else {}
+
+
+async def read_revisions(api: RequesterApi) -> Ledger:
+    history = api.deps.history
+    assert isinstance(history, History)
+    await api.deps.store.read_barrier()
+    await history.catch_up()
+    if history.gaps:
+        raise Unavailable("this master is still fetching the history from the others: try again in a minute")
+    return history.revisions
+
+
+async def read_version(api: RequesterApi, at: dt.datetime) -> NamespaceVersion:
+    """Return the objects at a time. Each one is as its first later change found it."""
+    await api.deps.store.read_barrier()
+    version, revisions, millis = NamespaceVersion(api), await read_revisions(api), int(at.timestamp() * 1000)
+    reader, turn = Reader(api.may, api.view, revisions, None), TimeSlice(api.deps.clock.processor_seconds)
+    for entry in revisions.in_namespace(api.namespace):
+        await turn.pause_if_due()
+        if (key := entry.key).kind not in MEMBER_KINDS or entry.unix_millis < millis:
+            continue
+        version.json[key] = entry.before
+        version.errors.pop(key, None)
+        if not reader.sees(entry):
+            version.errors[key] = Forbidden(
+                f"you may not read the {key.kind} objects of that time: ask an administrator"
+            )
+        elif entry.previous_millis >= millis:
+            since = dt.datetime.fromtimestamp(entry.previous_millis // 1000 + 1, at.tzinfo)
+            version.errors[key] = Conflict(
+                f"the history of {label_of(key)} has overflowed, and lacks its version of that time: choose a time "
+                f"from before that series of changes, or from {since:%Y-%m-%d %H:%M:%S %z} on"
+            )
+    return version
+
+
+def label_of(key: Key) -> str:
+    return f"{key.kind.lower()}/{key.name}"

@@ -1,0 +1,44 @@
+"""Stop a workload in a way that its object records, so that the history of a rewind shows it as running. Pure."""
+
+from __future__ import annotations
+
+import copy
+
+from orchestr8.manifests.user_fields import Document
+
+WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
+# The value is the number of replicas. An annotation would be copied to the ReplicaSet, and return with a rollback.
+_STOPPED = "orchestr8.io/stopped-by-rewind"
+
+
+def stopped(document: Document) -> Document:
+    """Return the object such that it starts no pods."""
+    result = resumed(document)
+    kind, spec = result["kind"], result.get("spec", {})
+    if kind not in WORKLOAD_KINDS or spec.get("suspend") or spec.get("replicas") == 0:
+        return result
+    result["metadata"].setdefault("labels", {})[_STOPPED] = str(spec.get("replicas", 1))
+    if kind == "DaemonSet":
+        spec["template"]["spec"].setdefault("nodeSelector", {})[_STOPPED] = "true"
+    else:
+        spec.update({"suspend": True} if kind == "CronJob" else {"replicas": 0})
+    return result
+
+
+def resumed(document: Document) -> Document:
+    result = copy.deepcopy(document)
+    kind, spec = result["kind"], result.get("spec", {})
+    if kind not in WORKLOAD_KINDS or not (replicas := _pop_mark(result["metadata"], "labels")).isdecimal():
+        return result
+    if kind == "DaemonSet":
+        _pop_mark(spec["template"]["spec"], "nodeSelector")
+    else:
+        spec.update({"suspend": False} if kind == "CronJob" else {"replicas": spec["replicas"] or int(replicas)})
+    return result
+
+
+def _pop_mark(parent: Document, field: str) -> str:
+    value: str = parent.get(field, {}).pop(_STOPPED, "")
+    if parent.get(field) == {}:
+        del parent[field]
+    return value
