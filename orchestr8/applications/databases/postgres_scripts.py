@@ -20,6 +20,7 @@ replay() (
       match($0, "[0-9A-F]+/[0-9A-F]+, prev"); lsn = substr($0, RSTART, RLENGTH - 6)
     }
     END { print lsn, end }')
+  [ $# = 2 ]
   broken=$(grep -E 'error|fatal' /tmp/waldump.log | grep -Eo '[0-9A-F]+/[0-9A-F]+' | head -n 1)
   if [ "$2" = wal ] && [ -n "$broken" ] && [ $(($(bytes_of "$broken") / size + 1)) -lt "$(number_of "$last")" ]; then
     echo "the archived WAL is damaged after $broken: restore the database to an earlier time" >&2
@@ -33,7 +34,7 @@ replay() (
       ln -f "$file" "$PGDATA/pg_wal/$file"
     elif [ $length -gt 0 ]; then
       head -c $length "$file" 1<>"$PGDATA/pg_wal/$file"
-      truncate -s $size "$PGDATA/pg_wal/$file"
+      dd if=/dev/null of="$PGDATA/pg_wal/$file" bs=$size seek=1 2>/dev/null
     fi
   done
 )

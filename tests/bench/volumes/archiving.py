@@ -38,7 +38,7 @@ def _measure(db: Databases, seconds: int, *, archives: bool) -> float:
     db.run("annotate", f"pvc/{_CLAIM}", "--overwrite", f"{ENABLED}={json.dumps(archives)}", f"{SCHEDULE}=0 0 29 2 *")
     until("no backup is running", read_status, holds=is_settled, seconds=600)
     db.shell("-c", "checkpoint", admin=True)
-    printed = db.run("exec", "deploy/db", "--", "pgbench", "-U", "app", "-c4", f"-T{seconds}")
+    printed = db.run("exec", "deploy/db", "--", "pgbench", "-U", "app", "-c4", f"-T{seconds}", "app")
     assert not {"error", "lostAt"} & read_status().get("archive", {}).keys(), read_status()
     return float(re.findall(r"tps = ([0-9.]+)", printed)[0])
 
@@ -58,7 +58,7 @@ def main() -> int:
             database_images.push(cluster, f"postgres:{_VERSION}"),
         )
         db.run("database", "create", "postgres", "db", "--size=3Gi", "--image", image)
-        db.run("exec", "deploy/db", "--", "pgbench", "-U", "app", "-iq", f"-s{options.scale}")
+        db.run("exec", "deploy/db", "--", "pgbench", "-U", "app", "-iq", f"-s{options.scale}", "app")
         keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
         cluster.kubectl("create", "secret", "generic", "s3-keys", "-n", "kube-system", *keys)
         cluster.cli("backup", "target", "set", garage.address, "--secret=s3-keys")
