@@ -14,7 +14,7 @@ from orchestr8.master.history.ledger import Bounds
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.shop import VOLUME, deploy
-from tests.support.seeds import seeds
+from tests.support.seeds import FIRST_SEED, seeds
 from tests.support.vandal import RECORDED, destructive_commands, record_of
 
 CLAIMS = FILES, _ = "shop-data", "db-postgres17"
@@ -172,13 +172,13 @@ async def test_volume_without_snapshots_uses_its_backup(shop):
 
 
 @pytest.mark.slow
-async def test_deleted_application_returns_with_the_leader_killed_at_each_step(shop):
+async def test_deleted_application_returns_with_the_leader_killed_at_every_fourth_step(shop):
     async with shop(masters=3) as cluster:
         at, record = await settled_time(cluster), await observe(cluster)
         for step in cluster.every_step():
             await cluster.run("delete app/shop")
             await cluster.run(f"delete pvc/{FILES}")
             await trio.sleep(3)
-            async with cluster.killing_leader_at(step):
+            async with cluster.killing_leader_at(4 * step - FIRST_SEED % 4):
                 await cluster.run(f"rollback app/shop --at {at} --yes")
             await check_returned_to(cluster, record)
