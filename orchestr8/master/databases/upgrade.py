@@ -32,7 +32,7 @@ from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import REPLICATED_CLASS, Database, claim_name
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.update import CLAIM
-from orchestr8.errors import Conflict, Unavailable
+from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.ingress.holds import run_holding_sites
