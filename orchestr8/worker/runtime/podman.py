@@ -111,7 +111,7 @@ class PodmanRuntime:
         self.builder = PodmanBuilder(socket_path, self._client, self._pod_groups, self._limits)
         self.apparmor = DefaultProfile()
         self._version = ""
-        self._resets = ResetWatcher()
+        self._resets = ResetWatcher(socket_path)
         self._prepared = self._can_pin = False
         self._preparing = trio.Lock()
         self._mounting = trio.Lock()

@@ -25,7 +25,8 @@ import trio
 
 from orchestr8.distributions.host import own_system
 from orchestr8.logs import get_logger
-from orchestr8.util.async_programs import open_program
+from orchestr8.util.async_programs import open_program, run_program
+from orchestr8.util.programs import ProgramTimeout
 from orchestr8.util.retries import Backoff
 from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.client import ping
@@ -36,6 +37,8 @@ _BACKOFF = Backoff(0.1, 5.0)  # kept short, because the node cannot start anythi
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
 _RESET_SECONDS = 2  # lets a reset finish removing its directories
+_SYSTEMD_SOCKET = Path("/run/podman/podman.sock")
+_RESTART_UNITS = ("systemctl", "try-restart", "podman.socket", "podman.service")  # a stopped unit stays stopped
 _UNUSED_SECONDS = 10  # the service exits after this long without a connection
 # Moves the socket from the standard input to descriptor 3. Only the child knows its PID before Podman starts.
 _ACTIVATE = ("sh", "-c", 'exec 3<&0 </dev/null; LISTEN_PID=$$ LISTEN_FDS=1 exec "$@"', "sh")
@@ -100,11 +103,17 @@ async def reload_registries(socket_path: str) -> None:
 class ResetWatcher:
     """Restarts a service that has outlived `podman system reset`, because only a new one creates the storage again."""
 
-    def __init__(self) -> None:
+    def __init__(self, socket_path: str) -> None:
+        self._socket = Path(socket_path)
         self._identity: tuple[int, int] | None = None
 
     async def restart_if_reset(self, storage: str) -> bool:
         before, self._identity = self._identity, None
+        if self._socket == _SYSTEMD_SOCKET and not self._socket.exists():  # Podman 5 also deletes its socket
+            await trio.sleep(_RESET_SECONDS)
+            with contextlib.suppress(OSError, ProgramTimeout):
+                await run_program(_RESTART_UNITS, seconds=START_SECONDS)
+            return True
         with contextlib.suppress(OSError):
             # Podman creates this file once and never writes it.
             status = Path(storage, "userns.lock").stat()  # noqa: ASYNC240 - a cached inode costs less than a thread

@@ -7,6 +7,8 @@ or the kernel fails to respond, the step pauses briefly and changes nothing, so 
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import msgspec
 import trio
 
@@ -78,9 +80,19 @@ class StepExecutor:
         except (RuntimeUnavailable, RuntimeFailed, NetworkFailed, ContainerNotFound, VolumeFailed) as error:
             get_logger().warning("pod step failed", pod=pod.metadata.name, step=type(step).__name__, why=error.message)
             await trio.sleep(RETRY_SECONDS)
-            if isinstance(error, ContainerNotFound) and (container_id := getattr(step, "container_id", "")):
-                return await self.inspect(pod, container_id)  # listings skip a pod that is busy retrying
+            if isinstance(error, ContainerNotFound):
+                return await self._observe_removal(step, pod, observed)
             return lambda now: now
+
+    async def _observe_removal(self, step: decision.PodStep, pod: Pod, observed: ObservedPod) -> ObservedChange:
+        """Find out what another program has removed, because listings skip a pod that is busy retrying."""
+        if container_id := getattr(step, "container_id", ""):
+            return await self.inspect(pod, container_id)
+        sandbox_id = observed.sandbox.id if observed.sandbox is not None else ""
+        with suppress(RuntimeUnavailable, RuntimeFailed):
+            if all(each.id != sandbox_id for each in await self._runtime.list_sandboxes()):
+                return lambda now: now.without_sandbox(sandbox_id)
+        return lambda now: now
 
     async def inspect(self, pod: Pod, container_id: str) -> ObservedChange:
         """Inspect a container after a runtime event."""
