@@ -12,7 +12,7 @@ from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.rollouts import revisions_of
+from orchestr8.cli.objects.rollouts import no_earlier_revision, revisions_of
 from orchestr8.errors import Forbidden, NotFound
 
 Row = dict[str, Any]
@@ -58,7 +58,7 @@ def prompt_for_revision(item: ResourceRef, rows: list[Row]) -> int:
     """Prompt for a revision. Fail without a terminal, so that a script does not assume that it rolled back."""
     offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
     if not offered:
-        raise NotFound(f"{item.text} has no earlier revision")
+        raise no_earlier_revision(item, [row["number"] for row in rows])
     if not has_terminal():
         command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
         raise Failure("nothing was changed because no revision was specified", command, exit_code=2)

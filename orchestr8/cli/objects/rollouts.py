@@ -137,7 +137,7 @@ def rollback_target(cluster: Cluster, item: ResourceRef, workload: Document, num
     revisions = revisions_of(cluster, workload)
     earlier = [each.number for each in revisions.values() if not each.is_current and not each.outcome]
     if not number and not earlier:
-        raise NotFound(f"{item.text} has no earlier revision" + (" that was released" if len(revisions) > 1 else ""))
+        raise no_earlier_revision(item, list(revisions))
     is_application = {APPLICATION_LABEL, PROJECT_LABEL} & (workload["metadata"].get("labels") or {}).keys()
     if is_application and not number and not revisions[max(earlier)].has_served:
         earlier = [*{*earlier} - _never_served(cluster, item)]
@@ -266,3 +266,10 @@ def revision_number(revision: Document) -> int:
     return int(
         revision.get("revision") or (revision["metadata"].get("annotations") or {}).get(DEPLOYMENT_REVISION) or 0
     )
+
+
+def no_earlier_revision(item: ResourceRef, numbers: list[int]) -> NotFound:
+    message = f"{item.text} has no earlier revision" + (" that was released" if len(numbers) > 1 else "")
+    if len(numbers) == 1 and numbers[0] > 1:
+        message += ": they were deleted, for example to free disk space. Deploy the earlier version again"
+    return NotFound(message)

@@ -181,6 +181,9 @@ def _select_pods(
         try:
             pods, named = find_pods(cluster, what)
         except NotFound as error:
+            if not deleted and kind == "Pod":
+                kept = f"orchestr8 logs {name} --deleted -n {cluster.namespace}"
+                raise Failure(error.message, f"check its namespace, or if it was deleted: {kept}", NOT_FOUND) from error
             if not deleted:
                 raise
             if kind == "Job":

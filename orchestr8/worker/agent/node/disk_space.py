@@ -135,6 +135,9 @@ class DiskReclaimer(msgspec.Struct):
             except OSError as error:
                 get_logger().warning("failed to measure what fills the disk", why=str(error))
                 return
+            await self.eviction.measure()  # a build may have ended meanwhile
+            if (short := self.eviction.low_disk) is None:
+                return
             self._measure_after = now + (trio.current_time() - now) * _MEASURE_SHARE
             message = describe_disk(self.context.settings.node_name, mount_point, short.level, holders)
             self.conditions = ((DISK_FILLING_CONDITION, True, DISK_FILLING_CONDITION, message),)

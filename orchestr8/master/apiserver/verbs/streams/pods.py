@@ -53,6 +53,9 @@ def check_started(pod: Pod, container: str, *, previous: bool = False) -> None:
         return
     if pod.has_finished:
         cause = pod_status.message or pod_status.reason or f"the pod's phase is {pod_status.phase}"
+        for each in pod_status.init_container_statuses:
+            if not pod_status.reason and each.state and each.state.terminated and each.state.terminated.exit_code:
+                cause = f"its init container {each.name} failed: for that log, add -c {each.name}"
         raise BadRequest(f'container "{container}" in pod "{pod.metadata.name}" is not available: {cause}')
     waiting = status.state.waiting if status is not None and status.state is not None else None
     reason = waiting.reason if waiting is not None and waiting.reason else "ContainerCreating"

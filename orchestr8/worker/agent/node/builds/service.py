@@ -42,7 +42,9 @@ from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
 from orchestr8.worker.runtime.dockerfile_process import read_dockerfile
 from orchestr8.worker.runtime.podman_layers import image_layer_digests
 
-_SPACE_HINT = "To see what holds the space, run `orchestr8 status`"
+_SPACE_HINT = (
+    "A build needs several times the size of its new layers. To see what holds the space, run `orchestr8 status`"
+)
 _POLL_SECONDS = 0.02
 _QUEUE_POLL_SECONDS = 1.0
 _QUEUE_LIMITS = QueueLimits(limits.BUILDS_AT_ONCE, limits.PREVIEW_BUILDS_AT_ONCE, limits.SIBLING_PREVIEW_BUILDS_AT_ONCE)
@@ -176,11 +178,14 @@ class BuildService:
                     await self._wait_in_queue(queued, request, task, stream)
                 task.show_build(("", ""))
                 await self._make_room()
-                for text in self._loaded.take_lost_rollbacks(namespace):
-                    await stream.send(BuildEvent(output=f"{text}\n"))
+                await self._report_lost_rollbacks(namespace, stream)
                 return await self._build_within_deadline(request, task, stream)
             finally:
                 task.show_build(None)
+
+    async def _report_lost_rollbacks(self, namespace: str, stream: ReplyStream[BuildEvent]) -> None:
+        for text in self._loaded.take_lost_rollbacks(namespace):
+            await stream.send(BuildEvent(output=f"{text}\n"))
 
     async def _wait_in_queue(
         self, queued: QueuedBuild, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]
@@ -215,8 +220,11 @@ class BuildService:
         try:
             with trio.move_on_after(seconds):
                 with scope:
-                    return await self._build(request, task, stream)
-                raise Unavailable(f"the node is running out of disk space. {_SPACE_HINT}")
+                    result = await self._build(request, task, stream)
+                await self._report_lost_rollbacks(namespace, stream)
+                if scope.cancelled_caught:
+                    raise Unavailable(f"the node is running out of disk space. {_SPACE_HINT}")
+                return result
             raise Unavailable(f"it exceeded its deadline of {seconds} s: {LOCAL_HINT}")
         finally:
             try:
@@ -360,5 +368,8 @@ def _explain_failure(code: int, task: PodTask, job: BuildJob) -> str:
     if task.is_terminating or task.status.reason:
         return f"the build pod was stopped: {task.status.message or 'it was deleted'}"
     if code == KILLED:
-        return f"it was killed, probably at its memory limit of {job.limits.memory_bytes >> 20} MiB: {LOCAL_HINT}"
+        return (
+            f"it was killed, probably at its memory limit of {job.limits.memory_bytes >> 20} MiB: raise the "
+            f"namespace's LimitRange or quota if it has one, or {LOCAL_HINT}"
+        )
     return f"podman exited with code {code}; the output above shows the failed step"
