@@ -34,6 +34,8 @@ _DESCRIPTIONS = {
     "spec.workers": "Deployments that run another command with the same image and variables.",
     "spec.cronJobs": "CronJobs with the same image and variables.",
     "spec.releaseCommand": "A command, such as a migration, that must succeed before new pods start.",
+    "spec.rehearse": "Whether each release is first tried in a copy of the namespace, with its data.",
+    "spec.rehearsePaths": "Pages that a rehearsal requests, besides the health path and recently visited ones.",
     "spec.previews": "Patterns for the branches that get a copy of the namespace, and the most copies to keep.",
     "spec.deletedData": "What to do if a new volume has earlier data: refuse (the default), restore or ignore.",
     "spec.attempt": "Change this number to try a failed edit again.",

@@ -101,7 +101,8 @@ def with_earlier_options(new: ReleaseRequest, earlier: ReleaseRequest) -> Releas
         secret_env=before.secret_env | app.secret_env,
         is_name_implied=app.is_name_implied,
     )
-    return replace(with_earlier_values(new, earlier), application=combined, deleted_data=new.deleted_data)
+    kept = with_earlier_values(new, earlier)
+    return replace(kept, application=combined, deleted_data=new.deleted_data, ignore_rehearsal=new.ignore_rehearsal)
 
 
 def with_project_options(plain: ReleaseRequest, *commands: ReleaseRequest) -> ReleaseRequest:

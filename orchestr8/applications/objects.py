@@ -35,6 +35,8 @@ VOLUME_NAME = "data"
 DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
 HOSTS_MAX = 50
+REHEARSED_PATHS_MAX = 50
+PAGE_PATH = re.compile(r"/[!-~]{0,499}")
 STARTUP_SECONDS = 600
 UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
@@ -114,6 +116,8 @@ class DeployOptions(
     volume: ApplicationVolume | None = None
     replicas: int | None = None
     health_path: str = ""
+    rehearse: bool | None = None  # None keeps the earlier choice, as it does for the paths
+    rehearse_paths: tuple[str, ...] | None = None
     is_image_loaded: bool = False  # the cluster has the image, and no registry may have it
     architecture: str = ""  # of an image that runs on only one
     origin: ApplicationOrigin | None = None
@@ -156,6 +160,10 @@ def check_application(app: DeployOptions) -> None:
     ]
     if app.health_path and (syntax.word(app.health_path) or not app.health_path.startswith("/")):
         checks.append(("healthPath", app.health_path, "must be a URL path, such as /health"))
+    if len(paths := app.rehearse_paths or ()) > REHEARSED_PATHS_MAX:
+        checks.append(("rehearsePaths", len(paths), f"must have at most {REHEARSED_PATHS_MAX} paths"))
+    for path in (each for each in paths if not PAGE_PATH.fullmatch(each)):
+        checks.append(("rehearsePaths", path, "must be a percent-encoded URL path, such as /search?q=green%20tea"))
     if volume := app.volume:
         if not re.fullmatch(r"/[^:\x00-\x1f]+", volume.path) or not posixpath.normpath(volume.path).strip("/"):
             checks.append(("volume.path", volume.path, "must be an absolute path in the container, such as /data"))

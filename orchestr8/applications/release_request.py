@@ -22,6 +22,7 @@ from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
 from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, check_application, set_annotation
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, UpOptions
+from orchestr8.applications.rehearsal_options import record_rehearsal
 from orchestr8.applications.update import (
     CLAIM,
     change_warnings,
@@ -50,6 +51,7 @@ class ReleaseRequest(
     - ``deleted_data``: what to do if a new claim's name has earlier data. Clients of version 0.2 decide by themselves.
     - ``details``: what the client knows about the image.
     - ``release_command``: None keeps the remembered command, and "" removes it.
+    - ``ignore_rehearsal``: a failed rehearsal is only a warning. No later release inherits this.
     - ``timeout_seconds``: the limit of the release command, and again of the rollout.
     """
 
@@ -61,6 +63,7 @@ class ReleaseRequest(
     source: ApplicationSource | None = None
     deleted_data: Literal["refuse", "restore", "warn", "ignore"] = "ignore"
     release_command: _Text | None = None
+    ignore_rehearsal: bool = False
     change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""
     timeout_seconds: Annotated[float, msgspec.Meta(ge=0, le=7 * 86_400)] = 300.0
 
@@ -113,6 +116,7 @@ def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts
     objects = desired_objects(request.application, live, request.details.ports if request.details else (), facts)
     deployment, before = deployment_in(objects), live.get("Deployment")
     # These annotations are not part of the template, so changing them restarts nothing.
+    record_rehearsal(deployment, request.application, [deployment])
     if request.release_command is not None:
         set_annotation(deployment, RELEASE_COMMAND, request.release_command)
     if request.change_cause or (before and main_container(before)["image"] != main_container(deployment)["image"]):

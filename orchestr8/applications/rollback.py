@@ -10,15 +10,17 @@ from collections.abc import Iterator
 
 from orchestr8.applications.objects import PORT_NAME, Document, annotations_of, main_container, set_annotation
 from orchestr8.applications.origin import DEPLOYED_FROM
+from orchestr8.applications.rehearsal_options import REHEARSE, REHEARSE_PATHS
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
-DEPLOY_OPTIONS = (RELEASE_COMMAND, ENV_FILES, DEPLOYED_FROM)
+_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS)
+DEPLOY_OPTIONS = (*_KEPT_OPTIONS, ENV_FILES)
 
 
 def keep_deploy_options(restored: Document, before: Document) -> None:
     """Give the restored Deployment the options that it had before the rollback."""
-    for name in (RELEASE_COMMAND, DEPLOYED_FROM):
+    for name in _KEPT_OPTIONS:
         set_annotation(restored, name, annotations_of(before).get(name, ""))
     keep_env_files(restored, before)
 

@@ -123,6 +123,8 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         hosts=tuple(each for each in hosts if each not in ("", *change.removed, *change.redirected)),
         redirects=tuple(each for each in redirects if each not in (change.main, *change.added, *change.removed)),
         port=app.port or spec.port,
+        rehearse=spec.rehearse if app.rehearse is None else app.rehearse,
+        rehearse_paths=spec.rehearse_paths if app.rehearse_paths is None else app.rehearse_paths,
         release_command=spec.release_command if request.release_command is None else request.release_command,
     )
     if spec.source.compose:  # its variables are interpolated, and may be secret

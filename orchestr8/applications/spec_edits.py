@@ -29,7 +29,7 @@ _NOTHING = ApplicationSpec()
 _ITEMS_MAX = 50
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
-_PROJECT_FIELDS = ("source", "hosts", "redirects", "port", "release_command", "previews")
+_PROJECT_FIELDS = ("source", "hosts", "redirects", "port", "release_command", "previews", "rehearse", "rehearse_paths")
 
 
 def edit_request(
@@ -68,6 +68,8 @@ def edit_request(
         databases={variable: each for variable, each in new.databases.items() if old.databases.get(variable) != each},
         replicas=(1 if new.replicas is None else new.replicas) if "replicas" in changed else None,
         health_path=new.health_path if "health_path" in changed else "",
+        rehearse=new.rehearse if "rehearse" in changed else None,
+        rehearse_paths=new.rehearse_paths if "rehearse_paths" in changed else None,
         origin=ApplicationOrigin(repository=parse(new.source.image).name, source=new.source) if has_new_image else None,
         edit=edit,
     )

@@ -46,6 +46,9 @@ class ProjectOptions:
     file: tuple[str, ...]
     profile: tuple[str, ...]
     env_file: tuple[str, ...]
+    rehearse: bool | None
+    rehearse_paths: tuple[str, ...] | None
+    ignore_rehearsal: bool
 
 
 def deploy_project(
@@ -71,10 +74,13 @@ def deploy_project(
         other_hosts=options.host.added,
         redirected_hosts=options.host.redirected,
         removed_hosts=options.host.removed,
+        rehearse=options.rehearse,
+        rehearse_paths=options.rehearse_paths,
         origin=directory_origin(project.directory),
         is_name_implied=not options.name and project.name == directory_name,
     )
     request = replace(request, application=app, source=source, change_cause=describe_commit(project.directory))
+    request = replace(request, ignore_rehearsal=options.ignore_rehearsal)
     names = built_services(project)
     builds = {name: build_request(project, name, local=options.local, no_cache=options.no_cache) for name in names}
     warn_if_following(cluster, app.name)

@@ -113,6 +113,9 @@ Examples:
 @click.option(
     "--release-command", metavar="COMMAND", help="Run this in the new image before its pods start; '' removes it."
 )
+@click.option("--rehearse/--no-rehearse", default=None, help="Try each release in a copy with the data first.")
+@click.option("--rehearse-path", multiple=True, metavar="URLPATH", help="Also request this page in a rehearsal.")
+@click.option("--ignore-rehearsal", is_flag=True, help="Release this version even if its rehearsal fails.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option("--build-arg", multiple=True, metavar="NAME=VALUE", help="Set an ARG of the Dockerfile.")
@@ -165,6 +168,9 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
     for name in (name for name, value in options.items() if value == "" and name not in may_be_empty):
         raise click.UsageError(f"{_flag(name)} must not be empty")
     options["host"] = parse_hosts(options["host"], options["redirect"])
+    options["rehearse_paths"] = tuple(filter(None, options["rehearse_path"])) if options["rehearse_path"] else None
+    if options["rehearse_paths"] and options["rehearse"] is None:
+        options["rehearse"] = True
     if url:
         _deploy_branch(cluster, sender, url, options, wait_seconds)
         return
@@ -276,12 +282,15 @@ def _release_request(
         volume=_parse_volume(options["volume"], options["storage_class"]),
         replicas=options["replicas"],
         health_path=options["health_path"] or "",
+        rehearse=options["rehearse"],
+        rehearse_paths=options["rehearse_paths"],
         origin=origin,
         is_name_implied=not options["name"],
     )
     return ReleaseRequest(
         application=with_env_files(app, [each or os.devnull for each in options["env_file"]]),
         release_command=options["release_command"] and options["release_command"].strip(),
+        ignore_rehearsal=options["ignore_rehearsal"],
         timeout_seconds=wait_seconds,
     )
 

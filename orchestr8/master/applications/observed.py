@@ -38,6 +38,7 @@ from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
+from orchestr8.applications.rehearsal_options import recorded_rehearsal
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
 from orchestr8.compose.objects import claims_in, ingress_name
 from orchestr8.master.access.operation_requests import operations_in
@@ -100,6 +101,8 @@ class ObservedApplication(ApplicationMembers):
         if workloads:
             origin = next(filter(None, map(recorded_origin, workloads)), None)
             spec = replace(spec, source=deployed_source(origin, self.image, self.project))
+            rehearse, paths = recorded_rehearsal(workloads)
+            spec = replace(spec, rehearse=rehearse, rehearse_paths=paths)
         for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
             spec = replace(spec, hosts=_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress))))
         return with_branch(spec, self.branch) if self.branch else spec

@@ -17,6 +17,7 @@ from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import ProjectRequest, UpOptions
+from orchestr8.applications.rehearsal_options import record_rehearsal
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
 from orchestr8.compose.cluster_inputs import RECREATED, volume_paths
@@ -185,6 +186,7 @@ class ProjectPlanner(Planner):
         """Mark a new revision with its release and commit, by which a rollback finds those that belong together."""
         if workload["kind"] == "Job":
             return
+        record_rehearsal(workload, self.request.application, self._live.values())
         values = annotations_of(self._live.get(object_key(workload), {}))
         if session is not None and not await self._keeps_pods(workload):
             values = {

@@ -1,0 +1,22 @@
+"""Remember the options of a rehearsal on an application's workloads. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from orchestr8.applications.objects import REHEARSED_PATHS_MAX, DeployOptions, Document, annotations_of, set_annotation
+
+REHEARSE, REHEARSE_PATHS = "orchestr8.io/rehearse", "orchestr8.io/rehearse-paths"
+
+
+def recorded_rehearsal(workloads: Iterable[Document]) -> tuple[bool, tuple[str, ...]]:
+    """Return whether releases are rehearsed, and the pages that the owner has listed."""
+    found = {key: text for each in workloads for key, text in annotations_of(each).items()}
+    return found.get(REHEARSE) == "true", tuple(found.get(REHEARSE_PATHS, "").split()[:REHEARSED_PATHS_MAX])
+
+
+def record_rehearsal(workload: Document, app: DeployOptions, live: Iterable[Document]) -> None:
+    """An omitted option keeps its value from the ``live`` workloads."""
+    is_on, paths = recorded_rehearsal(live)
+    set_annotation(workload, REHEARSE, "true" if (is_on if app.rehearse is None else app.rehearse) else "")
+    set_annotation(workload, REHEARSE_PATHS, " ".join(paths if app.rehearse_paths is None else app.rehearse_paths))
