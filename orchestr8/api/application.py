@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -16,6 +16,9 @@ API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
 DEFINITION = f"{PLURAL}.{GROUP}"
 FINALIZER = f"{GROUP}/delete-objects"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
+UPDATE_CAUSE = "automatic update of"  # starts the change cause of a release that a new digest has caused
+UPDATE_SECONDS_MAX = 365 * 86_400
+_Seconds = Annotated[int, msgspec.Meta(ge=0, le=UPDATE_SECONDS_MAX)]
 
 
 class _Fields(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -93,6 +96,14 @@ class PreviewsSpec(_Fields, frozen=True):
     limit: int = 0
 
 
+class UpdateOptions(_Fields, frozen=True):
+    """Zero turns an option off. In a request, None keeps the earlier value."""
+
+    every_seconds: _Seconds | None = None
+    min_age_seconds: _Seconds | None = None
+    watch_seconds: _Seconds | None = None
+
+
 class ApplicationSpec(_Fields, frozen=True):
     """The first of ``hosts`` is the main name, and ``redirects`` lead there. ``databases`` is keyed by variable."""
 
@@ -111,6 +122,7 @@ class ApplicationSpec(_Fields, frozen=True):
     release_command: str = ""
     rehearse: bool = False
     rehearse_paths: tuple[str, ...] = ()
+    updates: UpdateOptions = UpdateOptions()
     previews: PreviewsSpec | None = None
     deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"
     attempt: int = 0
@@ -128,12 +140,23 @@ class ReleaseSummary(_Fields, frozen=True):
     arrival: int = 0
 
 
+class FollowedImage(_Fields, frozen=True):
+    """``waiting`` is the tag's new digest. The ``seen`` digests have run or were tried, so they start no release."""
+
+    name: str
+    waiting: str = ""
+    since: dt.datetime | None = None
+    seen: tuple[str, ...] = ()
+    error: str = ""
+
+
 class ApplicationStatus(_Fields, frozen=True):
     """``workloads`` are written as deployment/NAME, with the main one first. ``claims`` include those of databases.
 
     ``version`` is the commit or image that runs. ``last_backup`` is the oldest of the claims' newest backups.
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
+    ``updater`` is the encrypted user as whom new digests are released.
     """
 
     observed_generation: int = 0
@@ -147,6 +170,9 @@ class ApplicationStatus(_Fields, frozen=True):
     workloads: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     databases: tuple[str, ...] = ()
+    images: tuple[FollowedImage, ...] = ()
+    update: str = ""
+    updater: str = ""
     writer: str = ""
     held_for: str = ""
     kept_options: str = ""

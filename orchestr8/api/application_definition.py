@@ -36,6 +36,7 @@ _DESCRIPTIONS = {
     "spec.releaseCommand": "A command, such as a migration, that must succeed before new pods start.",
     "spec.rehearse": "Whether each release is first tried in a copy of the namespace, with its data.",
     "spec.rehearsePaths": "Pages that a rehearsal requests, besides the health path and recently visited ones.",
+    "spec.updates": "How often to poll the images' tags, how long a new digest waits, and how long to watch a release.",
     "spec.previews": "Patterns for the branches that get a copy of the namespace, and the most copies to keep.",
     "spec.deletedData": "What to do if a new volume has earlier data: refuse (the default), restore or ignore.",
     "spec.attempt": "Change this number to try a failed edit again.",
@@ -44,9 +45,10 @@ _DESCRIPTIONS = {
     "status.version": "The commit or image that runs.",
     "status.currentRelease": "The latest release. If an edit has started it, it has that edit's generation.",
     "status.lastGoodRelease": "The latest release that has succeeded.",
+    "status.update": "The tags whose new digest is waiting for its release.",
     "status.lastBackup": "The oldest of the claims' newest backups. It is missing if a claim has no backup.",
 }
-_COLUMNS = {"URL": "urls[0]", "Version": "version", "Health": "health", "Last Backup": "lastBackup"}
+_COLUMNS = {"URL": "urls[0]", "Version": "version", "Health": "health", "Last Backup": "lastBackup", "Update": "update"}
 
 
 def application_definition() -> CustomResourceDefinition:

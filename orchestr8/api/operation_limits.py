@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.operation import RELEASE, OperationRequester, OperationSpec
+from orchestr8.api.operation import RELEASE, WATCH, OperationRequester, OperationSpec
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.errors import Cause
 from orchestr8.limits import KIB
@@ -28,7 +28,8 @@ _ELLIPSIS = " ... "
 
 def too_long_texts(spec: OperationSpec, requester: OperationRequester) -> tuple[Cause, ...]:
     """Return an error for each text of a new operation that exceeds its limit."""
-    errors, limits = FieldErrors(), _REQUEST_BYTES_BY_PATH | (_RELEASE_BYTES_BY_PATH if spec.type == RELEASE else {})
+    errors = FieldErrors()
+    limits = _REQUEST_BYTES_BY_PATH | (_RELEASE_BYTES_BY_PATH if spec.type in (RELEASE, WATCH) else {})
     for root, value in (("spec", spec), ("status.requester", requester)):
         for path, text in _find_texts(root, msgspec.to_builtins(value)):
             if len(text.encode()) > (limit := limits.get(path, _REQUEST_BYTES)):

@@ -13,7 +13,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.application import ApplicationSource
+from orchestr8.api.application import ApplicationSource, UpdateOptions
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE, RESTART_POLICY
 from orchestr8.applications.databases import objects as databases
@@ -52,6 +52,7 @@ class ReleaseRequest(
     - ``details``: what the client knows about the image.
     - ``release_command``: None keeps the remembered command, and "" removes it.
     - ``ignore_rehearsal``: a failed rehearsal is only a warning. No later release inherits this.
+    - ``images``: the new image for each tag, in an automatic update. Only the leader sets it.
     - ``timeout_seconds``: the limit of the release command, and again of the rollout.
     """
 
@@ -64,6 +65,8 @@ class ReleaseRequest(
     deleted_data: Literal["refuse", "restore", "warn", "ignore"] = "ignore"
     release_command: _Text | None = None
     ignore_rehearsal: bool = False
+    updates: UpdateOptions = UpdateOptions()
+    images: dict[str, str] = {}
     change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""
     timeout_seconds: Annotated[float, msgspec.Meta(ge=0, le=7 * 86_400)] = 300.0
 

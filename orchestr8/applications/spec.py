@@ -21,7 +21,7 @@ from orchestr8.api.application import (
     WorkerSpec,
 )
 from orchestr8.api.machinery import quantity
-from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest
+from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, with_earlier_values
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import (
     DATABASE_URL,
@@ -123,6 +123,7 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         hosts=tuple(each for each in hosts if each not in ("", *change.removed, *change.redirected)),
         redirects=tuple(each for each in redirects if each not in (change.main, *change.added, *change.removed)),
         port=app.port or spec.port,
+        updates=with_earlier_values(request.updates, spec.updates),
         rehearse=spec.rehearse if app.rehearse is None else app.rehearse,
         rehearse_paths=spec.rehearse_paths if app.rehearse_paths is None else app.rehearse_paths,
         release_command=spec.release_command if request.release_command is None else request.release_command,

@@ -112,7 +112,7 @@ def _ineffective_changes(
     is_project = new.source.compose or (old and old.source.compose)
     for field in differing_fields(new, old or _NOTHING):
         path = f"spec.{_JSON_NAMES[field]}"
-        if is_project and not (new.source.git and field in _PROJECT_FIELDS):
+        if is_project and field != "updates" and not (new.source.git and field in _PROJECT_FIELDS):
             yield path, f"the Compose file decides this: change it, and {'push it' if new.source.git else deploy}"
         elif is_project and field == "hosts" and not new.hosts:
             yield path, f"to remove a project's last host, run `orchestr8 delete ingress {name}-ingress -n {namespace}`"

@@ -87,6 +87,7 @@ BY_KIND: dict[tuple[str, ...], tuple[str, ...]] = {
         "api.operation_limits",
         "master.applications.release",
         "master.applications.undo",
+        "master.applications.watch",
         "master.clones.operation",
         "master.databases.restore",
         "master.databases.upgrade",

@@ -5,9 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, ROLLBACK
+from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, ROLLBACK, WATCH
 from orchestr8.master.applications.release import perform_release
 from orchestr8.master.applications.undo import undo_release
+from orchestr8.master.applications.watch import perform_watch
 from orchestr8.master.clones.operation import perform_clone, undo_clone
 from orchestr8.master.clones.request import CLONE
 from orchestr8.master.databases.restore import perform_database_restore, undo_database_restore
@@ -19,6 +20,7 @@ from orchestr8.master.operations.declarations import (
     declare_drain,
     declare_release,
     declare_upgrade,
+    declare_watch,
 )
 from orchestr8.master.operations.requested import OperationType
 from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
@@ -27,6 +29,7 @@ from orchestr8.master.storage.jobs import STORAGE_OPERATIONS
 OPERATION_TYPES = {
     **STORAGE_OPERATIONS,
     RELEASE: OperationType(perform_release, declare_release, undo_release),
+    WATCH: OperationType(perform_watch, declare_watch, undo_release, is_cluster_wide=True),  # it takes no turn
     DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),
     DATABASE_UPGRADE: OperationType(perform_upgrade, declare_upgrade, undo_upgrade),
     DATABASE_RESTORE: OperationType(perform_database_restore, declare_database_restore, undo_database_restore),

@@ -245,7 +245,8 @@ def _check_existing(request: DatabaseRequest, live: Document) -> None:
     is_same_claim = existing.claim == claim_name(request.name, request.engine, _version(request))
     # Release 0.2 added the distribution to the tags of MariaDB and Valkey.
     images = [_image(request) + suffix for suffix in (("",) if request.image else ("", "-noble", "-trixie"))]
-    if not is_same_claim or (existing.image not in images and (request.image or request.engine != POSTGRES)):
+    is_same_image = existing.image in images or existing.image.partition("@")[0] in images  # an update adds a digest
+    if not is_same_claim or (not is_same_image and (request.image or request.engine != POSTGRES)):
         command = f"set image deploy/{name} {where} {CONTAINER}={_image(request)}"
         command = command if is_same_claim else f"database upgrade {name} {where} --to {_version(request)}"
         raise Conflict(f"database {name} exists and runs {existing.image}. To change that: orchestr8 {command}")

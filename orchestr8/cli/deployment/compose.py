@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
-from orchestr8.api.application import ApplicationSource
+from orchestr8.api.application import ApplicationSource, UpdateOptions
 from orchestr8.applications.hosts import HostChange, main_host
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.compose import build_request
@@ -49,6 +49,7 @@ class ProjectOptions:
     rehearse: bool | None
     rehearse_paths: tuple[str, ...] | None
     ignore_rehearsal: bool
+    updates: UpdateOptions
 
 
 def deploy_project(
@@ -80,7 +81,7 @@ def deploy_project(
         is_name_implied=not options.name and project.name == directory_name,
     )
     request = replace(request, application=app, source=source, change_cause=describe_commit(project.directory))
-    request = replace(request, ignore_rehearsal=options.ignore_rehearsal)
+    request = replace(request, ignore_rehearsal=options.ignore_rehearsal, updates=options.updates)
     names = built_services(project)
     builds = {name: build_request(project, name, local=options.local, no_cache=options.no_cache) for name in names}
     warn_if_following(cluster, app.name)

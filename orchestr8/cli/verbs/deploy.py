@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import os
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ import click
 from msgspec.structs import replace
 
 from orchestr8 import limits
-from orchestr8.api.application import ApplicationSource, ComposeOptions
+from orchestr8.api.application import UPDATE_SECONDS_MAX, ApplicationSource, ComposeOptions, UpdateOptions
 from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, PREVIEWS_MAX, FollowRequest, GitBuild, GitLocation
 from orchestr8.applications.objects import ApplicationOrigin, ApplicationVolume, DeployOptions
@@ -37,7 +38,7 @@ from orchestr8.cli.sources import default_source_name
 from orchestr8.compose.objects import object_name
 
 _BUILD_OPTIONS = ("build_arg", "build_secret", "target")
-_BRANCH_OPTIONS = ("branch", "path", "secret", "every", "previews", "max_previews")
+_BRANCH_OPTIONS = ("branch", "path", "secret", "previews", "max_previews")
 _REMOVABLE = ("release_command", "dockerfile", "target", "service")
 _REMOVABLE_FROM_BRANCH = ("branch", "path", "secret", "previews")
 _REMOVABLE_LISTS = ("build_arg", "build_secret", "file", "profile", "env_file")
@@ -133,7 +134,9 @@ Examples:
 @click.option("--branch", metavar="BRANCH", help="With a URL, the branch to follow; default: the repository's.")
 @click.option("--path", metavar="SUBDIR", help="With a URL, the directory to build; default: the root.")
 @click.option("--secret", metavar="SECRET", help="With a URL, the Secret with git credentials, as for `source add`.")
-@click.option("--every", metavar="TIME", help="With a URL, the polling interval; default: 1m.")
+@click.option("--every", metavar="TIME", help="Poll the images' tags (0 stops), or a URL's branch (default: 1m).")
+@click.option("--min-age", metavar="TIME", help="With --every, how long a tag's new digest waits; default: 0.")
+@click.option("--watch", metavar="TIME", help="Undo each release whose error rate rises within this time; 0 stops.")
 @click.option(
     "--previews",
     multiple=True,
@@ -171,6 +174,8 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
     options["rehearse_paths"] = tuple(filter(None, options["rehearse_path"])) if options["rehearse_path"] else None
     if options["rehearse_paths"] and options["rehearse"] is None:
         options["rehearse"] = True
+    times = {name: _parse_seconds(options, name) for name in ("every", "min_age", "watch")}
+    options["updates"] = UpdateOptions(None if url else times["every"], times["min_age"], times["watch"])
     if url:
         _deploy_branch(cluster, sender, url, options, wait_seconds)
         return
@@ -184,6 +189,8 @@ def deploy(cluster: Cluster, location: Path | str | None, sender: ChangeSender, 
         return
     _refuse(options, ("service", "profile"), "a single container")
     _refuse(options, ("dockerfile", *_BUILD_OPTIONS, "no_cache", "local"), "--image")
+    if "@" in image and times["every"]:
+        raise click.UsageError("--every follows a tag: remove the digest from --image")
     request = _release_request(
         cluster, object_name(container_name_for(image)), _image_origin(image), options, wait_seconds
     )
@@ -231,7 +238,7 @@ def _deploy_directory(
 def _deploy_branch(
     cluster: Cluster, sender: ChangeSender, url: str, options: dict[str, Any], wait_seconds: float
 ) -> None:
-    _refuse(options, ("image", "local"), "a git URL, which the cluster builds")
+    _refuse(options, ("image", "local", "min_age"), "a git URL, which the cluster builds")
     if sender.is_dry:
         raise click.UsageError("--dry-run does not apply to a git URL: preview a checkout with `orchestr8 deploy DIR`")
     every = options["every"] and int(duration_seconds(options["every"]))
@@ -291,6 +298,7 @@ def _release_request(
         application=with_env_files(app, [each or os.devnull for each in options["env_file"]]),
         release_command=options["release_command"] and options["release_command"].strip(),
         ignore_rehearsal=options["ignore_rehearsal"],
+        updates=options["updates"],
         timeout_seconds=wait_seconds,
     )
 
@@ -323,6 +331,12 @@ def _flag(name: str) -> str:
 def _refuse(options: dict[str, Any], names: tuple[str, ...], target: str) -> None:
     for name in filter(options.get, names):
         raise click.UsageError(f"{_flag(name)} does not apply to {target}")
+
+
+def _parse_seconds(options: dict[str, Any], name: str) -> int | None:
+    if options[name] is not None and duration_seconds(options[name]) > UPDATE_SECONDS_MAX:
+        raise click.UsageError(f"{_flag(name)} must be at most {UPDATE_SECONDS_MAX // 86_400}d")
+    return None if options[name] is None else math.ceil(duration_seconds(options[name]))
 
 
 def _parse_variables(options: dict[str, Any], option: str) -> dict[str, str]:

@@ -32,6 +32,10 @@ class Owner(msgspec.Struct, frozen=True, rename="camel"):
     def identity(self) -> Identity:
         return Identity(self.user, self.groups, self.uid, issued_after=int(self.since.timestamp()) - 1)
 
+    def active_identity(self, view: View, revoked: Revocations) -> Identity | None:
+        has_access = not (self.has_lost_access(view, revoked) or self.removed_provider(view))
+        return msgspec.structs.replace(self.identity, login=self.login) if has_access else None
+
     def has_lost_access(self, view: View, revoked: Revocations) -> bool:
         """Return whether the user was revoked or the service account was deleted.
 

@@ -28,6 +28,7 @@ from orchestr8.master.applications.following import follow_branch
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.updates import ImageFollower
 from orchestr8.master.operations.concealment import conceal
 from orchestr8.master.operations.objects import predates_restore
 from orchestr8.master.operations.requested import is_transient
@@ -51,6 +52,8 @@ def application_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
             yield LeaderJob((meta.uid, app.status.writer), work.delete, namespace, report=work.report_failed_deletion)
         elif app.has_new_spec and not meta.deletion_timestamp:
             yield LeaderJob((meta.uid, app.generation), work.release, namespace)
+        elif app.spec.updates.every_seconds and not meta.deletion_timestamp:
+            yield LeaderJob((meta.uid, app.spec.updates, app.status.updater), ImageFollower(deps, app).run, namespace)
 
 
 class _ApplicationWrite:
@@ -115,6 +118,9 @@ class _ApplicationWrite:
         def accepted(app: Application) -> CustomObject:
             status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options="")
             status = replace(status, current_release=release or status.current_release)
+            if app.spec.updates.every_seconds and (writer := sealed_writer(view := self._deps.store.view(), app)):
+                updater = conceal(view, (app.obj.metadata.uid, writer.owner), self._deps.names.uid())
+                status = replace(status, updater=updater)
             if release and release.phase == PENDING:
                 status = replace(status, health=RELEASING, message="")
             return app.with_status(status).with_observed_spec(app.spec).obj
@@ -167,6 +173,4 @@ class _ApplicationWrite:
         view = self._deps.store.view()
         if (writer := sealed_writer(view, self._app)) is None or predates_restore(view, writer.revision):
             return None
-        owner = writer.owner
-        has_access = not (owner.has_lost_access(view, self._deps.trust.revoked) or owner.removed_provider(view))
-        return replace(owner.identity, login=owner.login) if has_access else None
+        return writer.owner.active_identity(view, self._deps.trust.revoked)

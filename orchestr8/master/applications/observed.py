@@ -19,6 +19,7 @@ from orchestr8.api.application import (
     ApplicationSpec,
     ApplicationStatus,
     ReleaseSummary,
+    UpdateOptions,
 )
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import has_condition
@@ -46,7 +47,7 @@ from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import with_outcomes
-from orchestr8.master.state.application_members import ApplicationMembers, Workload
+from orchestr8.master.state.application_members import ApplicationMembers, Workload, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
 
 
@@ -83,6 +84,12 @@ class ObservedApplication(ApplicationMembers):
     def image(self) -> str:
         return str(main_container(codec.to_builtins(self.workloads[0]))["image"]) if self.workloads else ""
 
+    @property
+    def updates(self) -> UpdateOptions:
+        """Only the Application holds these options, so no rollback changes them, and no clone inherits them."""
+        app = find_application(self.view, self.namespace, self.name)
+        return app.spec.updates if app else UpdateOptions()
+
     @cached_property
     def spec(self) -> ApplicationSpec:
         spec, site = ApplicationSpec(), ingress_name(self.name) if self.project else self.name
@@ -105,11 +112,13 @@ class ObservedApplication(ApplicationMembers):
             spec = replace(spec, rehearse=rehearse, rehearse_paths=paths)
         for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
             spec = replace(spec, hosts=_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress))))
+        spec = replace(spec, updates=self.updates)
         return with_branch(spec, self.branch) if self.branch else spec
 
     def status(self, app: Application) -> ApplicationStatus:
         status = self._with_releases(app)
         health, message = self._health(status)
+        waiting = (each.name for each in status.images if each.waiting and app.spec.updates.every_seconds)
         return replace(
             status,
             urls=tuple(dict.fromkeys(self._urls())),
@@ -118,6 +127,7 @@ class ObservedApplication(ApplicationMembers):
             version=status.version
             if not self.workloads or (status.version and self._may_run_earlier_version())
             else self._version(),
+            update=",".join(each.rpartition("/")[2] for each in waiting),
             last_backup=self._last_backup(),
             workloads=tuple(map(_title, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),

@@ -100,7 +100,8 @@ async def _previous_objects(session: ReleaseSession, checked: CheckedPlan) -> li
     files = set(map(object_key, plan.files))
     for key in dict.fromkeys([*keys, *removed]):
         live = plan.live.get(key)
-        if live is not None and key not in files and DATABASE_LABEL not in live["metadata"].get("labels", ()):
+        is_kept = live and DATABASE_LABEL in live["metadata"].get("labels", ()) and not session.request.images
+        if live is not None and key not in files and not is_kept:
             is_service = key in plan.applied and key[0] == "Deployment"
             previous.append(with_last_served_version(session.view, live) if is_service else live)
     if plan.main:

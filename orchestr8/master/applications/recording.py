@@ -13,6 +13,7 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.spec import deployed_source, synchronized, with_options
 from orchestr8.applications.variables import env_files_annotation
 from orchestr8.errors import Conflict
+from orchestr8.master.access.owners import Owner
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import is_defined
 from orchestr8.master.operations.concealment import conceal, reveal
@@ -59,7 +60,9 @@ def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
     return with_earlier_options(request, replace(kept, application=replace(kept.application, env=env)))
 
 
-def record_step(request: ReleaseRequest, uid: str, operation: Operation, view: View) -> TransactionStep | None:
+def record_step(
+    request: ReleaseRequest, user: Owner, uid: str, operation: Operation, view: View
+) -> TransactionStep | None:
     """The requester needs no right to the Application, because it only describes what the release does."""
     options, created = request.application, operation.obj.metadata.creation_timestamp
     if not _is_recorded(request) or not is_defined(view):
@@ -81,6 +84,8 @@ def record_step(request: ReleaseRequest, uid: str, operation: Operation, view: V
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
     status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
     status = status if seen.workloads else replace(status, version="")
+    if request.updates.every_seconds:
+        status = replace(status, updater=conceal(view, (app.obj.metadata.uid, user), uid))
     changed = app.with_status(status).with_observed_spec(synchronized(app.spec, with_options(spec, request)))
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
 

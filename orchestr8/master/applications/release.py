@@ -39,6 +39,7 @@ from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.applications.undo import describe_kept_options
 from orchestr8.master.applications.waiting import TemplateReplaced, WorkloadWaiter, describe_rollout
+from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter, remove_objects
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
@@ -79,7 +80,7 @@ class _Release:
             await self._save(previous=[], created=[])  # an undo would discard the other client's change
             raise
         await self._clean_up()
-        state = self._state
+        state, watch = self._state, watch_step(self._session, self._state)
         await self._run.succeed(
             ReleaseResult(
                 image=state.image,
@@ -87,7 +88,8 @@ class _Release:
                 site=state.site,
                 is_new_site=state.is_new_site,
                 added_sites=state.added_sites,
-            )
+            ),
+            lambda _: watch,
         )
 
     async def _snapshot(self) -> None:
@@ -286,6 +288,7 @@ async def perform_release(run: OperationRun) -> None:
     else:
         try:
             state, sites = await prepare_release(session)
+            state = replace(state, error_share=await read_earlier_share(session, state))
             await store_state(session, state)
         except Orchestr8Error as error:
             if not is_transient(error):

@@ -119,6 +119,8 @@ def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> R
         call.require(Attributes("create", "apps", "deployments", namespace=namespace))
     if request.application.edit is not None:
         raise BadRequest("application.edit: edit the Application instead")
+    if request.images:
+        raise BadRequest("images: set updates.everySeconds instead")
     return msgspec.structs.replace(
         request, application=msgspec.structs.replace(request.application, name=name, namespace=namespace)
     )

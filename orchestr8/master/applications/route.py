@@ -20,6 +20,7 @@ from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.release_request import ReleaseRequest, check_request, release_target
 from orchestr8.errors import BadRequest, NotFound, OlderMasters
+from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -59,7 +60,8 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             raise BadRequest("build secrets are never stored: build the image first, and release its name")
     parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
     spec = operation_spec(RELEASE, release_target(request), parameters)
-    return start_operation(deps, call, namespace, spec, record=partial(record_step, request, deps.names.uid()))
+    user = new_owner(call.identity, view, deps.clock.now())
+    return start_operation(deps, call, namespace, spec, record=partial(record_step, request, user, deps.names.uid()))
 
 
 async def _checked(

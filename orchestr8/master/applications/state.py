@@ -37,6 +37,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
     - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
     - ``has_restore_point``: volumes were snapshotted, or that was attempted.
+    - ``error_share``: the share of requests that failed before a release that is to be watched.
     - ``template``: the main pod template as it was written, which reveals a later change by another client.
     """
 
@@ -56,6 +57,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     planned_at: dt.datetime | None = None  # earlier releases did not store it
     has_restore_point: bool = False
     template: Document | None = None
+    error_share: float | None = None
     site: Document | None = None
     added_sites: dict[str, Document] = {}
 

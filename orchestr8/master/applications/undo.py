@@ -50,7 +50,7 @@ async def undo_release(run: OperationRun) -> str:
     has_migrated = state.runs_command and state.stage >= ReleaseStage.COMMAND_STARTED
     has_migrated |= state.stage >= ReleaseStage.SNAPSHOTTED and any(kind == "Job" for kind, _ in state.restarted)
     may_have_written = has_migrated or state.stage >= ReleaseStage.COMMAND_SUCCEEDED
-    outages = await describe_outages(run, await _repair_command(session, state) if may_have_written else "", hosts)
+    outages = await describe_outages(run, await repair_command(session, state) if may_have_written else "", hosts)
     if outages and outcome in (_RUNNING_AGAIN, _STILL_RUNNING):
         outcome = "The previous version is in place, but no longer works"
     writer = "the release command" if state.runs_command else "the project's jobs"
@@ -69,7 +69,7 @@ def _point_workload(state: ReleaseState) -> str:
     return f"{kind.lower()}/{name}"
 
 
-async def _repair_command(session: ReleaseSession, state: ReleaseState) -> str:
+async def repair_command(session: ReleaseSession, state: ReleaseState) -> str:
     """Return the command that restores the data. An application may also migrate when it starts.
 
     It names the point, because the default one changes with the next release.
@@ -165,8 +165,8 @@ async def _should_serve(session: ReleaseSession, previous: Document) -> bool:
 
 
 async def _remove_new_objects(session: ReleaseSession, state: ReleaseState) -> None:
-    """A removed Job runs again with the next release, as a release command does."""
-    planned = set(map(object_key, state.project.objects)) if state.project else set()
+    """A removed Job runs again with the next deploy. An update keeps it, because the next update copies it."""
+    planned = set(map(object_key, state.project.objects)) if state.project and not session.request.images else set()
     if session.request.application.edit:
         planned |= {key for key in state.created if key[0] in FOLLOWER_KINDS and not state.project}
     earlier = {each["metadata"]["uid"] for each in state.previous}

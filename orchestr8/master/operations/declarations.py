@@ -78,6 +78,7 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
         request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
         databases = [] if request.database else databases
+        yield from scope.workloads(databases if request.images and not request.application.image else [], CHANGES)
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
         yield from (Use(NODE, each.node, NEEDS) for each in request.pending_builds if not status.committed)
     own_pods = pods_of(view, operation.obj)
@@ -102,6 +103,11 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     yield from _nodes_of(own_pods)
     if status.uses is not None:  # a release must not wait for these nodes, as it may be what unblocks their drain
         yield from _nodes_of(pod for each in target for pod in pods_of(view, each))
+
+
+def declare_watch(view: View, operation: Operation) -> Iterator[Use]:
+    if operation.status.result:  # the verdict
+        yield from declare_release(view, operation.with_status(committed=True, uses=None))
 
 
 def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:

@@ -7,6 +7,7 @@ from typing import Annotated, Required, TypedDict
 import msgspec
 
 from orchestr8 import limits
+from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.images.builds import BuildEvent, BuildParams
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.pods.log_lines import LogMessage, LogSearch
@@ -173,3 +174,11 @@ PROXY_HOLD = RpcStream[HoldParams, None, HoldState]("proxy.hold", MASTERS)
 RULES_LOADED = RpcStream[RulesParams, None, int]("rules.loaded", MASTERS)  # responds with the loaded revision
 PKI_TRUST = RpcStream[TrustParams, None, str]("pki.trust", MASTERS)  # responds with the pending work, or ""
 PKI_CERTIFICATE = RpcStream[Empty, None, PeerCertificate | Empty]("pki.certificate", MASTERS)
+
+
+class TagLookup(msgspec.Struct, frozen=True):
+    pod_uid: str  # whose pull secrets apply
+    image: str
+
+
+IMAGES_RESOLVE = RpcStream[TagLookup, None, NewestImage]("images.resolve", MASTERS)

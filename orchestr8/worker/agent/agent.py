@@ -279,6 +279,7 @@ class _Agent:
         for each in (trust.service, node.kubelet_paths.service, node.history.service, *host_services):
             service.include(each)
         service.include(node.traffic.service)
+        service.include(node.newest_images.service)
         return service
 
     def start_tasks(self, nursery: trio.Nursery, session: Session) -> None:

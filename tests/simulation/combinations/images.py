@@ -66,7 +66,7 @@ class Images:
         monkeypatch.chdir(home)
         monkeypatch.setattr(FakeHost, "facts", confine_builds)
         monkeypatch.setattr(BuildService, "_build", _build)
-        monkeypatch.setattr(BuildService, "_prune", AsyncMock(return_value=0))
+        monkeypatch.setattr(BuildService, "_clean", AsyncMock(return_value=0))
         monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.fetched_commit", self._fetch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.pack_commit", _pack)

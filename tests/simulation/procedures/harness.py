@@ -114,6 +114,7 @@ class SimulatedCluster(Operator):
         for worker, name in itertools.product(self.world.workers.values(), (tag, tag.rpartition(":")[0])):
             published = PublishedImage(image, ("sh", "-c", script), check)
             worker.runtime.images.published |= {tag: published, f"{name}@{digest}": published}
+            worker.runtime.images.tags[tag] = digest
         return tag
 
     async def set_backup_target(self) -> None:

@@ -14,6 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.applications.followed_images import pinned_images, with_pins
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import ProjectRequest, UpOptions
@@ -128,6 +129,11 @@ class ProjectPlanner(Planner):
         conversion = await convert_project(self._asked, self.api.identity.user)
         for objects in (conversion.objects.claims, conversion.site, *conversion.objects.services.values()):
             objects[:] = adjust_for_copy(self.api.view, self.api.namespace, objects)
+        # A node's copy of a followed tag is older than the digest that runs, which may have migrated the data.
+        servers = (each for each in self._live.values() if each["kind"] != "Job")  # a rollback leaves Jobs alone
+        pins = {} if self._up.pull == "always" or self._up.only_pull else pinned_images(servers)
+        for objects in conversion.objects.services.values() if pins else ():
+            objects[-1] = with_pins(objects[-1], pins)
         return conversion
 
     async def _with_images(

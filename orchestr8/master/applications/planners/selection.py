@@ -7,11 +7,14 @@ from orchestr8.compose.objects import ingress_name
 from orchestr8.master.applications.planners.base import Planner, PlannerInputs
 from orchestr8.master.applications.planners.container import ContainerPlanner
 from orchestr8.master.applications.planners.database import DatabasePlanner
+from orchestr8.master.applications.planners.images import ImageUpdatePlanner
 from orchestr8.master.applications.planners.project import ProjectPlanner
 from orchestr8.master.applications.requester import RequesterApi
 
 
 def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlannerInputs) -> Planner:
+    if request.images and not request.application.image:
+        return ImageUpdatePlanner(api, request, inputs)
     if request.project is not None or inputs.project is not None:  # a commit's request does not say what it holds
         return ProjectPlanner(api, request, inputs)
     return (DatabasePlanner if request.database else ContainerPlanner)(api, request, inputs)

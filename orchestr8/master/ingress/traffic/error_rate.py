@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import trio
 
 from orchestr8.api.network.service import Service
-from orchestr8.api.network.site_traffic import ERRORS, REQUESTS
+from orchestr8.api.network.site_traffic import ERRORS, REQUESTS, add_rows
 from orchestr8.master.ingress.traffic.gathering import GatheredTraffic, gather_traffic, proxy_nodes, sites_params
 from orchestr8.master.policy.host_names.approvals import namespace_uid
 from orchestr8.problems import Problem, affected_object
@@ -44,6 +44,17 @@ def failing_since(rows: Mapping[int, Sequence[int]], points: int, *, was_failing
             failing_minutes = sum(row[ERRORS] > _CLOSE_SHARE * row[REQUESTS] for row in window)
             since = minute if failing_minutes >= _FAILING_MINUTES_MIN else None
     return since
+
+
+def earlier_share(minutes: Sequence[Sequence[int]]) -> float | None:
+    """Return the worst error rate of the periods that end now, so that a new outage counts in full."""
+    periods = (add_rows(minutes[start:]) for start in range(len(minutes)))
+    return max((each[ERRORS] / each[REQUESTS] for each in periods if each[REQUESTS] >= _REQUESTS_MIN), default=None)
+
+
+def has_risen(counts: Sequence[int], earlier: float) -> bool:
+    expected = max(2 * earlier, earlier + _OPEN_SHARE) * counts[REQUESTS]
+    return counts[REQUESTS] >= _REQUESTS_MIN and counts[ERRORS] >= max(_ERRORS_MIN, expected)
 
 
 def _is_down(rows: Mapping[int, Sequence[int]], points: int) -> bool:

@@ -50,6 +50,8 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     store_usage.large_namespaces,
     releases.stopped_applications,
     releases.down_sites,
+    releases.failed_updates,
+    releases.unchecked_images,
     builds.waiting_builds,
     failed_writes.failed_writes,
     workloads.pending_claims,

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from typing import cast
 
-from orchestr8.api.operation import SiteOutage, operation_command
+from orchestr8.api.application import STORED_KIND, UPDATE_CAUSE, Application
+from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.operation import FAILED, RELEASE, ROLLBACK, WATCH, SiteOutage, operation_command
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.problems import Problem, affected_object
@@ -44,3 +47,27 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
                 since=outage.since,
                 lasting=True,
             ).as_outage()
+
+
+def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Report what no command has shown. A later release or rollback ends the problem, as does the record's expiry."""
+    found = (each for each in operations_in(view) if each.spec.type in (RELEASE, WATCH, ROLLBACK))
+    ordered = sorted(found, key=lambda each: each.status.arrival)
+    for (namespace, name), each in {(e.namespace, e.spec.target.partition("/")[2]): e for e in ordered}.items():
+        status, hurts = each.status, affected_object("application", namespace, name)
+        remedy = operation_command("follow", each.name, namespace)
+        if status.phase == FAILED and each.spec.type == WATCH and status.committed:
+            remedy = (status.error and status.error.hint) or remedy
+            yield Problem(reason="ErrorsAfterRelease", cause=status.message, hurts=hurts, remedy=remedy, lasting=True)
+        elif status.phase == FAILED and status.change_cause.startswith(UPDATE_CAUSE):
+            cause = f"the {status.change_cause} failed, and this digest will not be tried again: {status.message}"
+            yield Problem(reason="UpdateFailed", cause=cause, hurts=hurts, remedy=remedy, lasting=True)
+
+
+def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for stored in view.stored_list(STORED_KIND):
+        app, (_, namespace, name) = Application.of(cast("CustomObject", stored.obj)), stored.key
+        errors = [f"cannot check for a newer {each.name}: {each.error}" for each in app.status.images if each.error]
+        if errors and app.spec.updates.every_seconds:
+            hurts, remedy = affected_object(app.obj.kind, namespace, name), "check the tag and the pull secrets"
+            yield Problem(reason="ImageNotChecked", cause="; ".join(errors), hurts=hurts, remedy=remedy)

@@ -1,4 +1,4 @@
-"""Resolves the image tags of this node's pods at their registries, if ClusterSettings enable the check.
+"""Resolves the image tags of this node's pods at their registries, if ClusterSettings enable it or the leader asks.
 
 The node makes the requests because it has the pull secrets, the mirrors and network access to the registry. It only
 reports the digests. The masters compare them with the running images, and nothing is pulled or restarted.
@@ -14,6 +14,9 @@ import trio
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
 from orchestr8.error_boundary import raising
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.registries import PullSource, pull_sources, trust
@@ -36,20 +39,20 @@ class NewestImages:
         self, store: ImageStore, assignments: Callable[[], Assignments], on_change: Callable[[], None]
     ) -> None:
         self.changed = Wakeup()
+        self.service = RpcService(IMAGES_RESOLVE.streamed_by(self._serve))
         self._store = store
         self._assignments = assignments
         self._on_change = on_change
         self._known: dict[Reference, tuple[float, NewestImage]] = {}  # time of the next check, and the last result
 
     def report(self, local_images: Sequence[Image]) -> tuple[NewestImage, ...]:
-        """Return the results. A multi-architecture image has two digests, so the local image's digest is added."""
-        own = {name.partition("@")[2]: image.digest for image in local_images for name in image.names}
-        return tuple(
-            msgspec.structs.replace(
-                each, digests=tuple(dict.fromkeys((*each.digests, *filter(None, map(own.get, each.digests)))))
-            )
-            for _, each in self._known.values()
-        )
+        return tuple(_with_local_digest(each, local_images) for _, each in self._known.values())
+
+    async def _serve(self, request: TagLookup, stream: ReplyStream[NewestImage]) -> None:
+        assignments, reference = self._assignments(), parse(request.image)
+        secrets = assignments.pull_secrets(pod) if (pod := assignments.pods().get(request.pod_uid)) else []
+        sources = pull_sources(reference, secrets, assignments.settings().spec.registries, assignments.secret)
+        await stream.send(_with_local_digest(await self._resolve_tag(reference, sources), await self._store.list()))
 
     async def run(self) -> None:
         registries: tuple[RegistrySettings, ...] = ()
@@ -82,6 +85,12 @@ class NewestImages:
                 else:
                     return NewestImage(name=reference.exact, digests=(digest,))
         return NewestImage(name=reference.exact, error=error[:_ERROR_CHARS])
+
+
+def _with_local_digest(newest: NewestImage, local_images: Sequence[Image]) -> NewestImage:
+    """A multi-architecture image has two digests, and a container may report either."""
+    own = (each.digest for each in local_images for name in each.names if name.partition("@")[2] in newest.digests)
+    return msgspec.structs.replace(newest, digests=tuple(dict.fromkeys((*newest.digests, *filter(None, own)))))
 
 
 def tags_to_check(assignments: Assignments) -> dict[Reference, tuple[PullSource, ...]]:

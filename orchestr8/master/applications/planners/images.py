@@ -1,0 +1,58 @@
+"""Plan new digests for a project or a database. The cluster lacks a project's files, so this edits its objects."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from orchestr8.api.apply.last_applied import last_applied
+from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.applications.followed_images import with_pins
+from orchestr8.applications.objects import annotations_of
+from orchestr8.applications.plan import COMPLETED, Dependency, PlannedWorkload, ReleasePlan, Removal, images_of
+from orchestr8.master.applications.facts import find_image_facts
+from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.state.application_members import ApplicationMembers
+
+
+class ImageUpdatePlanner(Planner):
+    async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
+        """A Job with a new image may be a migration, so it runs again before the servers change."""
+        assert session is not None, "users cannot request an update, so it has no preview"
+        request, members = self.request, ApplicationMembers(self.api.view, self.api.namespace, session.name)
+        main = next((each.metadata.name for each in members.workloads if each.kind == "Deployment"), "")
+        stamp = {RELEASED_BY: session.run.operation.name, RELEASED_AT: session.deps.clock.now().isoformat()}
+        workloads, jobs = list[PlannedWorkload](), list[Dependency]()
+        oldest_first = sorted(members.workloads, key=lambda each: (each.kind != "Job", each.metadata.created_seconds))
+        for kind, name in ((each.kind, each.metadata.name) for each in (*members.databases, *oldest_first)):
+            if (live := await self.api.find(kind, name)) is None:
+                continue
+            new = with_pins((kind == "Job" and last_applied(live)) or live, request.images)
+            for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
+                await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
+                new["metadata"]["annotations"] = annotations_of(new) | stamp | {CHANGE_CAUSE: request.change_cause}
+            if added or name == main:
+                replaces = [Removal.of(live)] if kind == "Job" else []
+                workloads.append(PlannedWorkload(title=name, objects=[new], depends_on=[*jobs], replaces=replaces))
+                jobs += (Dependency(name, (kind, name), condition=COMPLETED) for _ in replaces)
+        plan = ReleasePlan(workloads=workloads, main=main, applied=frozenset(each.workload for each in jobs))
+        self.inputs = replace(self.inputs, image=min(request.images.values()), project=plan)
+        return await self.plan()
+
+    async def plan(self) -> ReleasePlan:
+        plan = self.inputs.project
+        assert plan is not None
+        keys = [("Ingress", self.inputs.ingress), *(each.key for each in plan.workloads)]
+        live, workloads = {key: found for key in keys if (found := await self.api.find(*key))}, []
+        for each in plan.workloads:
+            document = planned = each.objects[-1]
+            if each.key in live and each.key not in plan.applied:
+                document = with_pins(live[each.key], self.request.images)
+                if document != live[each.key]:
+                    stamp = {name: annotations_of(planned)[name] for name in (RELEASED_BY, RELEASED_AT, CHANGE_CAUSE)}
+                    document["metadata"]["annotations"] = annotations_of(document) | stamp
+                    if document["spec"].get("replicas") == 0:  # the release has stopped it for its command
+                        document["spec"]["replicas"] = planned["spec"]["replicas"]
+            workloads.append(replace(each, objects=[document]))
+        return replace(plan, workloads=workloads, live=live)

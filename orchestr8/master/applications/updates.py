@@ -1,0 +1,157 @@
+"""Poll the tags of the applications that follow their images, and release each new digest once."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import trio
+from msgspec.structs import replace
+
+from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
+from orchestr8.api.cluster.image_settings import NewestImage
+from orchestr8.api.encoding import codec
+from orchestr8.api.images.names import parse
+from orchestr8.api.operation import RELEASE, ReleaseParameters
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.replicas import ReplicaSet
+from orchestr8.applications.followed_images import major_tag_pattern, pinned_images, with_newest, with_seen
+from orchestr8.applications.objects import DeployOptions
+from orchestr8.applications.origin import recorded_origin
+from orchestr8.applications.project_request import ProjectRequest
+from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, release_target
+from orchestr8.errors import Orchestr8Error
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import unfinished_requests
+from orchestr8.master.access.owners import Owner
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.pods import find_loaded_image
+from orchestr8.master.drain.window import maintenance_settings, open_since
+from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.operations.route import new_operation, operation_spec
+from orchestr8.master.operations.runner import StartedJob
+from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.object_state import is_active, pods_of
+from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
+from orchestr8.util.clock import to_seconds
+from orchestr8.util.retries import Backoff
+
+_TICK_SECONDS, _LOOKUP_SECONDS, _PUBLIC_SECONDS_MIN = 30, 100, 60
+_AFTER_ERRORS = Backoff(60.0, 3_600.0)
+
+
+class _UsedTag(NamedTuple):
+    """``digests`` are those of the workload's pods and revisions. ``major`` is the pattern for a database's tag."""
+
+    pod: Pod | None
+    digests: set[str]
+    major: str
+
+
+def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
+    for workload in (each for each in (*seen.workloads, *seen.databases) if each.kind != "Job"):
+        document, pods = codec.to_builtins(workload), list(filter(is_active, pods_of(seen.view, workload)))
+        revisions = [each for each in seen.view.owned_by(workload.metadata) if isinstance(each, ReplicaSet)]
+        names = [each.image for revision in revisions for each in revision.spec.template.spec.containers]
+        names += (each.image_id for pod in pods for each in pod.status.container_statuses)
+        pod = next((each for each in pods if each.status.phase == "Running"), None)
+        given = origin.source.image if (origin := recorded_origin(document)) and origin.source else ""
+        pinned = {*pinned_images([document]).values(), seen.image if seen.deployment and "@" not in given else ""}
+        for each in document["spec"]["template"]["spec"]["containers"]:
+            tag, _, digest = each["image"].partition("@")
+            is_local = tag.startswith("localhost/") or each.get("imagePullPolicy") == "Never"
+            if not (is_local or find_loaded_image(seen.view, tag) or (digest and each["image"] not in pinned)):
+                digests = {digest, *(name.rpartition("@")[2] for name in names if name)}
+                yield tag, _UsedTag(pod, digests, major_tag_pattern(document, tag))
+
+
+class ImageFollower:
+    """The job for one application. It writes only when a registry's answer changes, so a new leader polls at once."""
+
+    def __init__(self, deps: ApiDeps, app: Application) -> None:
+        self._deps, self._meta, self._options = deps, app.obj.metadata, app.spec.updates
+        self._every_seconds = app.spec.updates.every_seconds or 0
+        self._answers: dict[str, tuple[float, int, NewestImage]] = {}  # with their expiry and the failures in a row
+
+    async def run(self, _: StartedJob) -> None:
+        while app := find_application(self._deps.store.view(), self._meta.namespace, self._meta.name):
+            if not (app.has_new_spec or self._observe().unfinished):
+                await self._advance(app)
+            await trio.sleep(min(self._every_seconds, _TICK_SECONDS))
+
+    async def _advance(self, app: Application) -> None:
+        deps, seen, user = self._deps, self._observe(), self._find_user(app)
+        tags = dict(sorted(_used_tags(seen), key=lambda each: each[1].pod is not None))
+        known = {each.name: each for each in app.status.images}
+        images = [await self._check(known.get(name, FollowedImage(name)), tags[name], user) for name in sorted(tags)]
+        # A project's images may only work together, but a database must not share their fate.
+        due = [each for each in images if tags[each.name].pod and self._is_due(each)]
+        due = [each for each in due if tags[each.name].major][:1] or (due if seen.project else due[:1])
+        images = [with_seen(each, each.waiting) if each in due else each for each in images]
+        updater = app.status.updater if user else ""  # a revocation expires, so its effect is stored
+        objects = [app.with_status(replace(app.status, images=tuple(images), updater=updater)).obj]
+        if due and user:
+            request = _update_request(seen, {each.name: f"{each.name}@{each.waiting}" for each in due})
+            parameters = ReleaseParameters(conceal(seen.view, request, deps.names.uid()), min(request.images.values()))
+            spec = operation_spec(RELEASE, release_target(request), parameters)
+            operation = new_operation(deps, deps.store.view(), user, seen.namespace, spec)
+            objects.append(operation.with_status(change_cause=request.change_cause).obj)
+        if objects != [app.obj] and find_application(deps.store.view(), seen.namespace, seen.name) == app:
+            step = TransactionStep(tuple(map(unchanged, objects)), tuple(map(put, objects)))
+            await deps.store.propose(transaction(deps.names.uid(), [step]))
+
+    async def _check(self, image: FollowedImage, tag: _UsedTag, user: Identity | None) -> FollowedImage:
+        if user is None:
+            return replace(image, error="the user who turned on the updates has lost access: deploy with --every again")
+        if not re.search(tag.major, parse(image.name).tag or ""):
+            return replace(image, error="the tag of a database server must name its major version")
+        if tag.pod is None:
+            return image
+        expiry, failures, answer = self._answers.get(image.name, (0.0, 0, None))
+        if answer is None or trio.current_time() >= expiry or self._is_due(image):  # it may have been withdrawn
+            answer = await self._look_up(image.name, tag.pod)
+            failures = 0 if answer.digests else failures + 1
+            is_private = parse(image.name).registry[-1].isdigit()  # it has an IP address or a port
+            seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
+            expiry = trio.current_time() + (_AFTER_ERRORS.after(failures) if failures else seconds)
+            self._answers[image.name] = expiry, failures, answer
+        if not answer.digests:
+            return replace(image, error=answer.error or "the registry has no digest")
+        return with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
+
+    async def _look_up(self, name: str, pod: Pod) -> NewestImage:
+        node, lookup = pod.spec.node_name or "", TagLookup(pod.metadata.uid, name)
+        try:
+            with trio.fail_after(_LOOKUP_SECONDS):
+                async with IMAGES_RESOLVE.open_on(self._deps.sessions, node, lookup) as stream:
+                    return await stream.receive()
+        except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel):
+            return NewestImage(name=name, error=f"node {node} does not respond, or needs an upgrade")
+
+    def _is_due(self, image: FollowedImage) -> bool:
+        view, clock, min_age = self._deps.store.view(), self._deps.clock, self._options.min_age_seconds
+        if image.since is None or image.error or unfinished_requests(view, self._meta.namespace):
+            return False
+        is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None
+        return is_open and (not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age)
+
+    def _find_user(self, app: Application) -> Identity | None:
+        view = self._deps.store.view()
+        uid, owner = reveal(view, app.status.updater, tuple[str, Owner]) if app.status.updater else ("", None)
+        return owner.active_identity(view, self._deps.trust.revoked) if owner and uid == self._meta.uid else None
+
+    def _observe(self) -> ObservedApplication:
+        return ObservedApplication(self._deps.store.view(), self._meta.namespace, self._meta.name)
+
+
+def _update_request(seen: ObservedApplication, images: dict[str, str]) -> ReleaseRequest:
+    image = "" if seen.project else images.get(seen.image.partition("@")[0], "")
+    return ReleaseRequest(
+        application=DeployOptions(name=seen.name, namespace=seen.namespace, image=image),
+        project=ProjectRequest(name=seen.project) if seen.project else None,
+        images=images,
+        change_cause=f"{UPDATE_CAUSE} {', '.join(images)}"[:CHANGE_CAUSE_CHARS],
+    )

@@ -1,0 +1,69 @@
+"""Updates and watches of an application with a site and a database."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.api.operation import WATCH
+from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.combinations.owner import Discard
+from tests.simulation.combinations.programs import BUG, OK
+from tests.simulation.combinations.test_reports import deploy
+from tests.simulation.procedures.test_updates import finish_update, images, move
+from tests.support.problems.advice import fixes
+
+
+def watches(owner):
+    found = (each.status for each in operations_in(owner.cluster.view) if each.spec.type == WATCH)
+    return [each.phase for each in sorted(found, key=lambda each: each.arrival)]
+
+
+async def count_requests(owner, outcome, seconds):
+    """Add to a proxy's counts. The simulation's own client would report real errors as findings."""
+    proxy, host = owner.proxies.running()[0], "shop.default.test"
+    backend = owner.proxies._find_listener(proxy, host).virtual_hosts[0].rules[0].backends[0]
+    for _ in range(seconds):
+        for _ in range(20):
+            owner.proxies._count(proxy, host, backend, outcome)
+        await trio.sleep(1)
+
+
+@fixes("ErrorsAfterRelease")
+def test_a_watch_yields_to_the_owner_and_undoes_only_a_release_that_adds_errors(perform):
+    async def story(owner):
+        cluster = owner.cluster
+        await count_requests(owner, OK, 6)
+        await cluster.run(f"{deploy(owner, 'shop')} --watch 10m")
+        await cluster.run("rollout undo deploy/shop")
+        await cluster.wait_for("the watch ends", lambda: watches(owner) == ["Succeeded"])
+        await cluster.run(deploy(owner, "shop"))
+        good = images(cluster, "shop")
+        await cluster.run(deploy(owner, "shop"))
+        await cluster.kill_leader()
+        await cluster.restart_masters()
+        await count_requests(owner, BUG, 35)
+        problem = await cluster.problem("ErrorsAfterRelease")
+        assert watches(owner) == ["Succeeded", "Succeeded", "Failed"] and set(images(cluster, "shop")) == set(good)
+        owner.discards += [Discard(store, set()) for store in ("db", "shop")]
+        await cluster.shell(f"{problem['remedy'].partition('#')[0]} --yes")
+        await cluster.until(lambda problems: all(each["reason"] != "ErrorsAfterRelease" for each in problems))
+
+        await count_requests(owner, BUG, 10)
+        await cluster.run(f"{deploy(owner, 'shop')} --watch 30s")
+        await count_requests(owner, BUG, 45)
+        assert watches(owner)[3:] == ["Succeeded"]
+
+    perform(story)
+
+
+def test_a_database_follows_its_tag(perform):
+    async def story(owner):
+        cluster = owner.cluster
+        (tag,) = images(cluster, "db")
+        newer = move(cluster, 2, tag)
+        await cluster.patch("app shop", updates={"everySeconds": 60})
+        await finish_update(cluster, 1)
+        assert images(cluster, "db") == [newer]
+        await cluster.run(f"database create postgres db --image {tag}")
+
+    perform(story)

@@ -1,0 +1,100 @@
+"""`deploy --every` releases each new digest of a tag once."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.procedures.harness import SERVER, simulated_cluster
+from tests.simulation.procedures.test_project_releases import CLAIM, CRASH, VOLUMES, deploy
+
+TAG = "registry.test/shop:2"
+
+
+def move(cluster, version, tag=TAG, script=SERVER):
+    cluster.push(tag, f"echo {version}; {script}")
+    return f"{tag}@{cluster.world.workers['w1'].runtime.images.tags[tag]}"
+
+
+def images(cluster, name):
+    return [each.spec.containers[0].image for each in cluster.pods(f"{name}-") if each.is_ready]
+
+
+def updates(cluster):
+    found = (each for each in operations_in(cluster.view) if each.status.change_cause.startswith("automatic"))
+    return sorted(found, key=lambda each: each.status.arrival)
+
+
+async def finish_update(cluster, number, phase="Succeeded"):
+    await cluster.wait_for("the update starts", lambda: len(updates(cluster)) == number)
+    await cluster.wait_for("the update ends", lambda: updates(cluster)[-1].is_finished)
+    assert updates(cluster)[-1].status.phase == phase, updates(cluster)[-1].status.message
+
+
+async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        first = move(cluster, 1)
+        assert "remove the digest" in await cluster.fail(f"deploy --image {first} --every 1m", 2)
+        await cluster.run(f"deploy --image {TAG} --every 1m --min-age 2m")
+        second = move(cluster, 2)
+        await trio.sleep(110)
+        assert (await cluster.run("get apps")).count("shop:2") == 2 and not updates(cluster)
+        await cluster.run(f"cluster maintenance set 'daily {(cluster.world.clock.now().hour + 2) % 24:02}:00-23:59'")
+        await trio.sleep(130)
+        assert not updates(cluster)
+        await cluster.run("cluster maintenance set 'daily 00:00-23:59'")
+        await finish_update(cluster, 1)
+        assert images(cluster, "shop") == [second]
+
+        await cluster.patch("app shop", updates={"minAgeSeconds": 0})
+        await cluster.run("rollout undo deploy/shop")
+        await trio.sleep(100)
+        assert images(cluster, "shop") == [first] and (await cluster.run("get apps")).count("shop:2") == 1
+
+        move(cluster, 3, script=CRASH)
+        await finish_update(cluster, 2, "Failed")
+        await cluster.kill_leader()
+        await cluster.restart_masters()
+        await trio.sleep(70)
+        assert len(updates(cluster)) == 2 and images(cluster, "shop") == [first]
+        assert [each["reason"] for each in await cluster.problems()] == ["UpdateFailed"]
+
+        await cluster.run(f"deploy --image {first}")
+        move(cluster, 4)
+        await trio.sleep(100)
+        assert len(updates(cluster)) == 2
+
+
+async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock):
+    services = {
+        "migrate": {"image": TAG, "command": ["sh", "-c", "echo ran >> /data/log"], "volumes": ["data:/data"]},
+        "web": {"image": TAG, "depends_on": {"migrate": {"condition": "service_completed_successfully"}}},
+        "db": {"image": (database := "registry.test/postgres:latest")},
+    }
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.apply(CLAIM)
+        move(cluster, 1)
+        move(cluster, 1, database)
+        await cluster.run(f"{(command := deploy(tmp_path, services, volumes=VOLUMES))} --every 1m")
+        await trio.sleep(35)
+        move(cluster, 2, database)
+        second = move(cluster, 2)
+        await finish_update(cluster, 1)
+        pods = {each.metadata.name for each in cluster.pods()}
+        await cluster.run(command)
+        assert {each.metadata.name for each in cluster.pods()} == pods
+        assert (images(cluster, "web"), images(cluster, "db")) == ([second], [database])
+        assert cluster.storage.read("data") == ["ran", "ran"]
+        assert "must name its major version" in (await cluster.problem("ImageNotChecked"))["cause"]
+
+        third = move(cluster, 3)
+        await finish_update(cluster, 2)
+        assert images(cluster, "web") == [third]
+        await cluster.run("rollout undo app/shop")
+        await trio.sleep(30)
+        assert images(cluster, "web") == [second]
+        await cluster.run(command)
+        assert images(cluster, "web") == [second]
+        await cluster.run("rollout undo app/shop")
+        await cluster.run(command)
+        assert images(cluster, "web") == [TAG]
