@@ -17,6 +17,7 @@ REQUESTS, ERRORS, FIRST_BUCKET = 0, 1, 2
 COLUMNS = FIRST_BUCKET + len(BOUNDS_SECONDS) + 1
 ANY_HOST = "*"
 PROXY_VOLUME, PROXY_FILE = "run", "traffic"  # where a proxy pod leaves its counts for the worker
+PAGES_FILE = "pages"  # in the same volume: a sample of the paths that have succeeded
 SITE_PATTERN = r"[a-z0-9-]{1,63}/[a-z0-9*.-]{1,253}/[a-z0-9.,-]{0,1024}"
 UID_PATTERN = r"[A-Za-z0-9-]{1,63}"  # of the namespace that the proxy has counted a site for
 _SITE = re.compile(SITE_PATTERN)

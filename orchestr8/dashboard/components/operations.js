@@ -64,6 +64,13 @@ export function logButton(namespace, release, name) {
   return h("button", { type: "button", class: "quiet", "aria-label": `Log of ${name}`, onclick }, "Log");
 }
 
+/** Only a master can decrypt the report of a rehearsal. Its first message has all the output so far. */
+async function revealedOutput(namespace, name) {
+  const address = `/orchestr8/v1/operations/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
+  for await (const line of api.lines(address)) return JSON.parse(line).output ?? [];
+  return [];
+}
+
 /** Shows the output of a release until the user closes it. The operation expires sooner than the records that name it. */
 async function showLog(namespace, release, name) {
   const body = h("div", { class: "stack" });
@@ -76,7 +83,9 @@ async function showLog(namespace, release, name) {
   for (; isOpen; await new Promise((resolve) => setTimeout(resolve, POLL_MS))) {
     try {
       const { phase, message, error, output = [] } = (await readOperation(namespace, release.operation)).status;
-      const log = output.length > 0 && figure.show("Log", output.map(([, , text]) => text).join("\n"));
+      const isRestricted = output.some(([, kind]) => kind === "restricted");
+      const lines = isRestricted ? await revealedOutput(namespace, release.operation) : output;
+      const log = lines.length > 0 && figure.show("Log", lines.map(([, , text]) => text).join("\n"));
       fill(body, message && notice(phaseTone(phase), message), error?.hint && h("p", `Next: ${error.hint}`), log);
       if (FINISHED.includes(phase)) return;
     } catch (error) {

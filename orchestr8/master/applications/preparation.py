@@ -17,6 +17,7 @@ from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.rehearsal.procedure import rehearse, wants_rehearsal
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseState
@@ -42,6 +43,16 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     runs_command, stops_pods = await _check_command(session, checked)
     for key in restarted:
         await rollout.wait_for_images(session, checked.results[key])
+    breaks_previous = False
+    if (restarted or runs_command) and wants_rehearsal(session, checked):
+        breaks_previous = await rehearse(session, checked, runs_command=runs_command, stops_pods=stops_pods)
+        stops_pods |= breaks_previous
+        # No edit was refused during the rehearsal, and an undo must not discard one.
+        await rollout.wait_for_held_requests(session, inputs.ingress)
+        live = {key: found for key in plan.live if (found := await session.find(*key))}
+        latest = await planner.plan()
+        plan = msgspec.structs.replace(latest, files=plan.files, live=live | latest.live)
+        checked = await check_release(planner, plan)
     await rollout.check_restart(session, checked, {*restarted, *([plan.main_key] if stops_pods else ())})
     await record_served(session.run, ingress_hosts(plan.live.get(("Ingress", inputs.ingress))))
     if plan.files:
@@ -60,6 +71,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
         changes_pods=bool(restarted),
         runs_command=runs_command,
         stops_pods=stops_pods,
+        breaks_previous=breaks_previous,
         was_available=was_available,
         is_new_site=sites.is_new or not was_available,
         planned_at=session.deps.clock.now(),

@@ -37,7 +37,7 @@ from orchestr8.master.applications.preparation import prepare_release
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
-from orchestr8.master.applications.undo import describe_kept_options
+from orchestr8.master.applications.undo import describe_kept_options, restarted
 from orchestr8.master.applications.waiting import TemplateReplaced, WorkloadWaiter, describe_rollout
 from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter, remove_objects
@@ -166,6 +166,9 @@ class _Release:
             if each.key in self._writer.written:
                 continue
             await self._waiter.wait_for_dependencies(each)
+            is_stopped = self._state.breaks_previous and each.key == ("Deployment", self._state.main)
+            for needed in (await self._plan()).prerequisites() if is_stopped else ():
+                await self._waiter.wait(needed.key)  # its old pods must not get the held requests
             await remove_objects(self._session, each.replaces)
             if each.key not in self._state.restarted:
                 if self._session.request.up is None:  # `up` would take the new pod's first moment for a success
@@ -173,6 +176,8 @@ class _Release:
             elif each.key[0] == "Job":  # it may be a migration
                 await rollout.wait_for_databases(self._session)
             await self._writer.write(partial(_objects_of, each.key))
+            if is_stopped and (before := self._state.find_previous(*each.key)) and self._state.project:
+                await self._session.change(*each.key, partial(restarted, before=before))  # an autoscaler stays at zero
 
     async def _roll_out_and_check(self) -> None:
         session, state, plan = self._session, self._state, await self._plan()

@@ -127,7 +127,7 @@ async def wait_until_stopped(session: ReleaseSession, name: str) -> None:
         if session.is_overdue:
             hint = f"orchestr8 why {pods[0].metadata.name} -n {session.namespace}"
             raise OperationFailed(f"pod {pods[0].metadata.name} did not stop", hint, TIMED_OUT)
-        await session.pause(f"stopping {name}, so that the release command can use its volume")
+        await session.pause(f"stopping {name} before its data is migrated")
 
 
 async def retry_failed_pods(session: ReleaseSession, key: ObjectKey) -> None:

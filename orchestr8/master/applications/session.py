@@ -71,6 +71,9 @@ class ReleaseSession(RequesterApi):
         self.run.print(WARNING, *(each for each in dict.fromkeys(warnings) if each not in self.warnings))
         super().warn(*warnings)
 
+    def print(self, kind: str, *lines: str) -> None:
+        self.run.print(kind, *lines)
+
     def print_change(self, key: ObjectKey, verb: str) -> None:
         kind = ".".join(filter(None, (key[0].lower(), self.target(key[0]).kind.group)))
         self.run.print(RESULT, f"{kind}/{key[1]} {verb}")
@@ -89,8 +92,8 @@ class ReleaseSession(RequesterApi):
             self.run.print(NOTE, f"The log of {source.pod} is unavailable: {str(error) or 'the node did not respond'}")
             return
         if lines := log.decode(errors="replace").rstrip().splitlines():
-            self.run.print(NOTE, title)
-            self.run.print(POD_LOG, *lines)
+            self.print(NOTE, title)
+            self.print(POD_LOG, *lines)
 
     async def clean_up_pod(self, name: str) -> None:
         """Delete a pod if possible, even during a cancellation. It is deleted with the Operation at the latest."""

@@ -35,6 +35,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     - ``restarted``: the workloads that get new pods.
     - ``restored``: the earlier data that each new claim gets.
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
+    - ``breaks_previous``: a rehearsal has shown that the old version fails on the migrated data. It stops first too.
     - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
     - ``has_restore_point``: volumes were snapshotted, or that was attempted.
     - ``error_share``: the share of requests that failed before a release that is to be watched.
@@ -55,6 +56,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     was_available: bool
     is_new_site: bool
     planned_at: dt.datetime | None = None  # earlier releases did not store it
+    breaks_previous: bool = False
     has_restore_point: bool = False
     template: Document | None = None
     error_share: float | None = None

@@ -101,7 +101,7 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
     is_written = state.stage >= (ReleaseStage.SNAPSHOTTED if state.project else ReleaseStage.COMMAND_SUCCEEDED)
     before = state.find_previous("Deployment", state.main)
     if state.stops_pods and before is not None and (not is_written or session.request.up or not state.was_available):
-        await session.change("Deployment", state.main, lambda each: _restarted(each, before))
+        await session.change("Deployment", state.main, lambda each: restarted(each, before))
     if session.request.up is not None:
         return "As in Docker, nothing was undone" if state.was_available else ""
     if not state.previous and not state.created:  # another client has taken over
@@ -176,5 +176,5 @@ async def _remove_new_objects(session: ReleaseSession, state: ReleaseState) -> N
     )
 
 
-def _restarted(live: Document, before: Document) -> Document:
+def restarted(live: Document, before: Document) -> Document:
     return live | {"spec": live["spec"] | {"replicas": live["spec"]["replicas"] or before["spec"]["replicas"]}}

@@ -9,5 +9,5 @@ from orchestr8.master.operations.runner import JobSource
 
 CLONE_JOBS = (
     JobSource("the preview of a branch", preview_jobs, (STORED_KIND, "ConfigMap", "Namespace")),
-    JobSource("the deletion of a copy", removal_jobs),
+    JobSource("the deletion of a copy", removal_jobs, (STORED_KIND,)),
 )

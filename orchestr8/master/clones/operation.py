@@ -193,6 +193,7 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
         from_backup=parameters.from_backup,
         at=parameters.at or None,
         preview=parameters.preview,
+        rehearsal=parameters.rehearsal or "",
     )
     await propose_steps(deps, lambda view: record.write_step(view, copy, deps.names.uid()))
 

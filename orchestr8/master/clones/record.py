@@ -41,6 +41,7 @@ class NamespaceCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_complete: bool = False
     expires_at: dt.datetime | None = None
     preview: PreviewOf | None = None
+    rehearsal: str = ""  # the release in ``source`` that is tried here
 
 
 def all_copies(view: View) -> tuple[NamespaceCopy, ...]:

@@ -29,6 +29,7 @@ from orchestr8.util.clock import Clock
 
 SYSTEM_USER = Identity("system:clones", (ADMINS,))
 _BRANCH_GONE = "its branch is no longer previewed"
+_REHEARSED = "its rehearsal has ended"
 _DELETE_SECONDS = 120.0
 
 
@@ -41,6 +42,9 @@ def removal_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
 
 def removal_reason(view: View, copy: NamespaceCopy, clock: Clock) -> str:
     """Return why the copy is due for deletion, or ""."""
+    if copy.rehearsal:
+        release = find_operation(view, copy.source, copy.rehearsal)
+        return _REHEARSED if release is None or release.is_finished or release.status.committed else ""
     if not copy.is_complete:
         operation = find_operation(view, copy.source, copy.operation)
         return "its operation has ended" if operation is None or operation.is_finished else ""
@@ -97,4 +101,6 @@ async def _remove(deps: ApiDeps, name: str, job: StartedJob) -> None:
     if (copy := find_copy(view, name)) is not None and (reason := removal_reason(view, copy, deps.clock)):
         job.must_finish = True
         get_logger().info("deleting a copy of a namespace", namespace=name, why=reason)
-        await delete_copy(deps, name, copy.uid, purge_for=SYSTEM_USER.user if reason == _BRANCH_GONE else "")
+        await delete_copy(
+            deps, name, copy.uid, purge_for=SYSTEM_USER.user if reason in (_BRANCH_GONE, _REHEARSED) else ""
+        )

@@ -40,6 +40,7 @@ class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
 
     preview: PreviewOf | None = None
     main_host: str = ""
+    rehearsal: str | msgspec.UnsetType = msgspec.UNSET  # a leader of an earlier release rejects the field
 
 
 def to_delete_namespace(name: str) -> Attributes:

@@ -26,8 +26,10 @@ from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel, channels
 from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.operations.output import revealed_output
 from orchestr8.master.state.batches import put, unchanged
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
+from orchestr8.master.status.problems.releases import failed_releases
 from orchestr8.problems import CrashLog
 from orchestr8.rpc.methods.workers import POD_LOGS, LogParams
 from orchestr8.store.command import Key, Txn
@@ -139,6 +141,9 @@ async def with_crash_logs(deps: ApiDeps, channel: Channel, notice: Notice) -> No
         and is_allowed(owner, log_permission(pod.metadata.namespace, pod.metadata.name), view)
     )
     logs: dict[str, list[str]] = {}
+    for problem, release in failed_releases(view):
+        if problem.id in notice.opened and is_allowed(owner, log_permission(release.namespace), view):
+            logs[problem.id] = log_excerpt("\n".join(e.text for e in revealed_output(view, release, owner)).encode())
 
     async def read_log(id_: str, pod: Pod, source: CrashLog) -> None:
         logs[id_] = log_excerpt(await _read_tail(deps, pod, source))

@@ -46,6 +46,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.operations.output import revealed_output
 from orchestr8.master.operations.requested import HEARTBEAT_SECONDS, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
@@ -90,7 +91,7 @@ def start_operation(
         check()
         return await _create(deps, call.identity, namespace, spec, record), True
 
-    return call.stream(StreamResponse(partial(_respond, deps, start, then=then)), None)
+    return call.stream(StreamResponse(partial(_respond, deps, call.identity, start, then=then)), None)
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -123,7 +124,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             await propose_steps(deps, partial(cancel_step, operation))
         return operation, False
 
-    return call.stream(StreamResponse(partial(_respond, deps, prepare)), needed)
+    return call.stream(StreamResponse(partial(_respond, deps, call.identity, prepare)), needed)
 
 
 async def _create(
@@ -181,13 +182,14 @@ def cancel_step(operation: Operation, view: View) -> TransactionStep | None:
 
 async def _respond(
     deps: FeatureDeps,
+    reader: Identity,
     prepare: Callable[[], Awaitable[tuple[Operation, bool]]],
     send: Send,
     then: Callable[[Any], StreamResponse] | None = None,
 ) -> None:
     """``prepare`` returns the operation, and whether this request has created it."""
     try:
-        last = await _follow(deps, *await prepare(), send)
+        last = await _follow(deps, reader, *await prepare(), send)
     except ClientGone:
         return
     except Orchestr8Error as error:
@@ -198,14 +200,16 @@ async def _respond(
         await send(msgspec.json.encode(last) + b"\n")
 
 
-async def _follow(deps: FeatureDeps, operation: Operation, is_new: bool, send: Send) -> dict[str, Any]:
+async def _follow(
+    deps: FeatureDeps, reader: Identity, operation: Operation, is_new: bool, send: Send
+) -> dict[str, Any]:
     """Send the progress, and return the last line."""
     changed_at, sent_at, next_number = trio.current_time(), None, 0
     while True:
         view, now = deps.store.view(), trio.current_time()
         previous, operation = operation, _current(view, operation)
         status = operation.status
-        if output := [each for each in status.output if each.number >= next_number]:
+        if output := list(revealed_output(view, operation, reader, next_number)):
             await send(msgspec.json.encode(_progress_line(operation) | {"isNew": is_new, "output": output}) + b"\n")
             sent_at, next_number = now, output[-1].number + 1
         if status.phase == SUCCEEDED:

@@ -84,6 +84,8 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
             _require_deployment(view, current)
             plain = without_options(options.release, is_project=is_project(view, source.namespace, source.name))
             options = replace(options, release=plain, no_cache=False)
+        elif any(each.generation >= followed.options_generation for each in followed.releases):
+            options = replace(options, release=replace(options.release, ignore_rehearsal=False))
         last_generation = max([followed.options_generation, *(each.generation for each in followed.releases)])
         checkout = GitCheckout(
             spec=current.spec,

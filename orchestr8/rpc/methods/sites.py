@@ -33,4 +33,11 @@ class SiteRows(msgspec.Struct, frozen=True):
     points: list[tuple[int, _Counts]]  # only those with requests, each with its number
 
 
+class PagesParams(msgspec.Struct, frozen=True):
+    namespace_uid: str
+    hosts: list[str]
+
+
+_Path = Annotated[str, msgspec.Meta(pattern=r"\A/[!-~]{0,199}\Z")]
+USAGE_PAGES = RpcStream[PagesParams, None, list[tuple[str, _Path]]]("usage.pages", MASTERS)
 USAGE_SITES = RpcStream[SitesParams, None, SiteRows]("usage.sites", MASTERS)

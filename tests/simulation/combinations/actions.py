@@ -78,7 +78,7 @@ def _releasing(owner: Owner, app: str, change: str) -> Iterator[Version]:
         yield version
 
 
-def _is_released(owner: Owner, version: Version) -> bool:
+def is_released(owner: Owner, version: Version) -> bool:
     deployment, site = owner.deployment(version.app), owner.site(version.app)
     if site.is_deleted or owner.version(version.app) is not version:
         return site.is_deleted
@@ -107,7 +107,7 @@ def _check_report(owner: Owner, version: Version, report: str) -> None:
 async def _follow(owner: Owner, release: operations.Operation, version: Version) -> None:
     if not release.is_finished:
         line = f"rollout follow {release.name}"
-        result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
+        result = await owner.expect(line, lambda: is_released(owner, version), operations.RELEASE)
         _check_report(owner, version, result.output)
 
 
@@ -121,7 +121,7 @@ async def deploy(owner: Owner, app: str, change: str) -> None:
         return
     with _releasing(owner, app, change) as version:
         line = deploy_command(owner.images, owner.site(app), version)
-        result = await owner.expect(line, lambda: _is_released(owner, version), operations.RELEASE)
+        result = await owner.expect(line, lambda: is_released(owner, version), operations.RELEASE)
     _check_report(owner, version, result.output)
 
 

@@ -106,6 +106,7 @@ def _find_leftovers(owner: Owner) -> Iterator[tuple[str, str]]:
     found = {
         "an unfinished operation": [f"{op.name}: {op.status.step}" for op in operations_in(view) if not op.is_finished],
         "a locked volume": [each for each in view.list(PersistentVolume) if storage.BUSY in each.metadata.annotations],
+        "the copy of a rehearsal": [each.name for each in view.stored_list("Namespace") if "-rehearsal-" in each.name],
         "a held Service": [*held_services(view.list(EndpointSlice))],
         "a hold in a proxy": [
             each.worker.name for each in owner.proxies.running() if owner.proxies.held_addresses(each)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -43,6 +43,8 @@ class Version:
     column: str
     flaw: str = ""
     drops_columns: bool = False
+    pages: dict[str, int] = field(default_factory=dict)  # the paths whose status is not 200
+    crashes_after: int = 0  # this many direct requests
     has_started: bool = False
     migrations: int = 0  # how often its release command has started
     is_untried: bool = False  # it was released while the application was scaled to zero
@@ -63,6 +65,7 @@ class Program(Process):
         self.namespace = sandbox.labels[LABEL_POD_NAMESPACE]
         self.version: Version | None = None
         self.is_killed, self.terminated, self.requests = False, trio.Event(), 0
+        self.pages_served = 0
         self._main = main
 
     async def run(self) -> int:
@@ -167,6 +170,21 @@ class Programs:
             app.append(write)
         return OK
 
+    async def serve_page(self, app: Program, connection: trio.abc.Stream) -> None:
+        """Respond to a request that bypasses the proxies, as those of a rehearsal do."""
+        async with connection:
+            with contextlib.suppress(trio.BrokenResourceError):
+                if not (request := await connection.receive_some()):
+                    return
+                path, app.pages_served = request.split()[1].decode(), app.pages_served + 1
+                if app.pages_served == app.version.crashes_after:
+                    app.kill(1)
+                    return
+                status = app.version.pages.get(path, 200) if await self.handle(app, "") == OK else 500
+                app.write("stdout", f"{status} for {path}\n".encode())
+                head = f"HTTP/1.0 {status} \r\nContent-Type: text/html\r\n\r\n"
+                await connection.send_all(f'{head}<link href="/site.css">'.encode())
+
     async def _serve_application(self, app: Program) -> int:
         app.version.has_started = True
         await trio.sleep(_START_SECONDS)
@@ -194,7 +212,8 @@ class Programs:
             await trio.sleep(_MIGRATION_STEP_SECONDS)
             if database not in self.listeners():
                 command.write("stderr", b"connection refused\n")
-                self.on_broken_migration(command)
+                if "-rehearsal-" not in command.namespace:  # a cancellation deletes the copy
+                    self.on_broken_migration(command)
                 return 1
         if version.flaw == "migration":
             command.write("stderr", b"syntax error\n")

@@ -59,7 +59,7 @@ class Proxies:
 
         monkeypatch.setattr(secret, "fitted", render_and_remember)
         monkeypatch.setattr(FakeNetwork, "sync_services", load_rules_slowly)
-        monkeypatch.setattr(FakeNetwork, "dial", lambda kernel, *_: self._dial(kernel))
+        monkeypatch.setattr(FakeNetwork, "dial", lambda kernel, netns, *_: self._dial(kernel, netns))
         # `deploy` would open real connections to the addresses of the simulated nodes.
         monkeypatch.setattr("orchestr8.cli.deployment.site._connect", lambda *_: UNREACHABLE)
 
@@ -134,13 +134,15 @@ class Proxies:
 
     # -- HTTPS, for the leader's own requests --
 
-    async def _dial(self, kernel: FakeNetwork) -> trio.abc.Stream:
+    async def _dial(self, kernel: FakeNetwork, netns: str) -> trio.abc.Stream:
         await trio.lowlevel.checkpoint()
-        proxy = next((each for each in self.running() if each.worker.kernel is kernel), None)
-        if proxy is None:
-            raise PodPortRefused("connect to the proxy inside the pod: connection refused")
+        local = (each for each in self._programs.listeners() if each.worker.kernel is kernel)
+        if (program := next((each for each in local if each.sandbox.netns == netns), None)) is None:
+            raise PodPortRefused("connect to the port inside the pod: connection refused")
         client, server = trio.testing.memory_stream_pair()
-        self._world.nursery.start_soon(self._serve_https, proxy, server)
+        self._world.nursery.start_soon(
+            self._programs.serve_page if program.version else self._serve_https, program, server
+        )
         return client
 
     async def _serve_https(self, proxy: Program, connection: trio.abc.Stream) -> None:

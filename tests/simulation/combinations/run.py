@@ -21,7 +21,7 @@ from orchestr8.rpc.methods.workers import HOST_CONTROL
 from orchestr8.rpc.service import RpcService
 from tests.simulation import steady
 from tests.simulation.cluster.world import SimWorker
-from tests.simulation.combinations import checks, descriptions
+from tests.simulation.combinations import checks, descriptions, rehearsals  # noqa: F401 - it registers an action
 from tests.simulation.combinations.actions import ACTIONS, APPS
 from tests.simulation.combinations.owner import NAMESPACE, Finding, Owner
 from tests.simulation.combinations.programs import DATABASE, WRONG_SCHEMA

@@ -70,7 +70,7 @@ export class Release {
       throw Object.assign(new Error(last.error.message), {
         body: last.error,
         hint: last.hint ?? "",
-        log: texts("log"),
+        log: [...texts("log"), ...(last.error.reason === "RehearsalFailed" ? texts("warning") : [])],
       });
     return { ...last.result, warnings: texts("warning") };
   }

@@ -186,7 +186,7 @@ def _reference(pod: Pod) -> ObjectReference:
 def _ports(service: Service, pod: Pod) -> Ports:
     ports: list[SliceEndpointPort] = []
     for port in service.spec.ports:
-        number = _target_port(port, pod)
+        number = find_target_port(port, pod)
         if number is not None:
             protocol = port.protocol or "TCP"
             ports.append(
@@ -195,7 +195,7 @@ def _ports(service: Service, pod: Pod) -> Ports:
     return tuple(ports)
 
 
-def _target_port(port: ServicePort, pod: Pod) -> int | None:
+def find_target_port(port: ServicePort, pod: Pod) -> int | None:
     """Return the target port number, or None if the pod has no port with that name."""
     target = port.target_port
     if not isinstance(target, str) or not target:

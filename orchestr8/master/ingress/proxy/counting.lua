@@ -2,7 +2,8 @@
 --   SECONDS SITE REQUESTS ERRORS BUCKET...
 -- It follows a line "# UID" with the UID of the site's namespace, which workers of earlier releases skip.
 -- Lines hold increments, so the processes before and after a reload can share the file.
--- counting.py defines FILE, TABLE and COLUMNS.
+-- A second file gets a sample of the successful GETs, as lines of the form "UID HOST PATH".
+-- counting.py defines FILE, PAGES_FILE, TABLE and COLUMNS.
 
 local LOOK_MILLISECONDS = 200
 local SESSION_SECONDS = 24 * 3600
@@ -53,6 +54,53 @@ local function collect()
     end
 end
 
+local PATH_BYTES_MAX, PAGES_PER_REPORT, TOKEN_CHARS = 200, 20, 20
+local pages_path = path:sub(1, -#FILE - 1) .. PAGES_FILE
+local pages = {} -- for each site, a list of paths that is also a set
+
+-- Links for a password reset or a private download have their secret in the path.
+local function may_hold_secret(page)
+    for word in page:gmatch("[%w_-]+") do
+        local is_mixed = #word >= TOKEN_CHARS and word:find("%u") and word:find("%d")
+        if is_mixed or word:find(("%w"):rep(TOKEN_CHARS)) or word:find(("[%x-]"):rep(TOKEN_CHARS)) then
+            return true
+        end
+    end
+    return not page:find("^/[%w/._~%%+,-]*$")
+end
+
+core.register_action("sample_page", { "http-res" }, function(txn)
+    local site, page = sites[txn.f:be_name()], txn:get_var("txn.page")
+    local own = pages[site] or {}
+    if site and #own < PAGES_PER_REPORT and #page <= PATH_BYTES_MAX and not own[page] and not may_hold_secret(page) then
+        pages[site], own[page], own[#own + 1] = own, true, page
+    end
+end)
+
+-- Returns whether the lines were written.
+local function append(name, lines)
+    local file = #lines > 0 and io.open(name, "a")
+    if not file then
+        return false
+    end
+    file:setvbuf("no") -- a single write, which does not mix with those of another process
+    local is_written = file:seek("end") < FILE_BYTES_MAX and file:write(table.concat(lines))
+    file:close()
+    return is_written
+end
+
+local function report_pages()
+    local taken, lines = pages, {}
+    pages = {}
+    for site, own in pairs(taken) do
+        local namespace, host = site:match("^([^/]*)/([^/]*)")
+        for _, page in ipairs(uid_lines[namespace] and own or {}) do
+            lines[#lines + 1] = ("%s %s %s\n"):format(uid_lines[namespace]:match("# (%S+)"), host, page)
+        end
+    end
+    append(pages_path, lines)
+end
+
 local function report()
     collect()
     local lines = {}
@@ -63,14 +111,10 @@ local function report()
         local uid_line = uid_lines[site:match("^[^/]*")] or ""
         lines[#lines + 1] = ("%s%d %s %s\n"):format(uid_line, os.time(), site, table.concat(row, " "))
     end
-    local file = #lines > 0 and io.open(path, "a")
-    if file then
-        file:setvbuf("no") -- a single write, which does not mix with those of another process
-        if file:seek("end") < FILE_BYTES_MAX and file:write(table.concat(lines)) then
-            pending = {}
-        end
-        file:close()
+    if append(path, lines) then
+        pending = {}
     end
+    report_pages()
 end
 
 -- The supervisor's script for retiring a process without signals ends it with os.exit.

@@ -15,6 +15,7 @@ from orchestr8.api.network.site_traffic import (
     ANY_HOST,
     BOUNDS_SECONDS,
     COLUMNS,
+    PAGES_FILE,
     PROXY_FILE,
     UID_PATTERN,
     CountedSite,
@@ -34,7 +35,7 @@ TABLE = section_text(f"backend {_TABLE}", ["stick-table type string len 64 size 
 
 def global_lines(files: Files) -> list[str]:
     """Return the lines that load the script once, instead of once for each thread."""
-    constants = f'local FILE, TABLE, COLUMNS = "{PROXY_FILE}", "{_TABLE}", {COLUMNS}'
+    constants = f'local FILE, PAGES_FILE, TABLE, COLUMNS = "{PROXY_FILE}", "{PAGES_FILE}", "{_TABLE}", {COLUMNS}'
     return [f"lua-load {files.file('lua', [constants, _SCRIPT])}"]
 
 
@@ -52,6 +53,7 @@ def frontend_lines(files: Files) -> Iterator[str]:
     yield f"{_RESPONSE} set-var(txn.weight) int({SAMPLE_WEIGHT}) if {{ rand({SAMPLE_WEIGHT}) eq 0 }} !timed"
     yield f"{_RESPONSE} set-var(txn.bucket) {elapsed} if timed"
     yield f"{_RESPONSE} track-sc2 be_name,concat(/,txn.bucket),concat(/,txn.weight) table {_TABLE} if timed"
+    yield f"{_RESPONSE} lua.sample_page if {{ var(txn.page) -m found }} {{ status 200 304 }}"
 
 
 def backend_lines(rule: Rule) -> list[str]:
@@ -64,4 +66,10 @@ def backend_lines(rule: Rule) -> list[str]:
     key = CountedSite(rule.namespace, rule.host or ANY_HOST, ",".join(sorted(services))).key
     if parse_site(key) is None:
         return []
-    return [f"description {key}", f"{REQUEST} set-var(txn.weight) int(1) if {{ be_sess_rate le {TIMED_PER_SECOND} }}"]
+    anonymous = "{ method GET } !{ req.hdr(authorization) -m found }"
+    sampled = f"{{ be_sess_rate le {TIMED_PER_SECOND} }} {anonymous} || {{ rand(256) eq 0 }} {anonymous}"
+    return [
+        f"description {key}",
+        f"{REQUEST} set-var(txn.page) path if {sampled}",
+        f"{REQUEST} set-var(txn.weight) int(1) if {{ be_sess_rate le {TIMED_PER_SECOND} }}",
+    ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Callable, Iterable
 
+from orchestr8.master.clones.record import all_copies
 from orchestr8.master.status.problems import (
     builds,
     cluster,
@@ -75,6 +76,8 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
 
 def state_problems(view: View, now: dt.datetime) -> list[Problem]:
     found = [problem for find in _FINDERS for problem in find(view, now)]
+    if copies := {each.name for each in all_copies(view) if each.rehearsal}:  # their releases report their failures
+        found = [each for each in found if each.subject.namespace not in copies]
     # Unavailable data cannot be backed up, and its own problem already gives the age of the backup.
     reasons = (availability.NODE_DOWN, availability.DATA_MISSING, replication.WAITING)
     unavailable = {each.hurts for each in found if each.reason in reasons}

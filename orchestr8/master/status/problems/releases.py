@@ -8,7 +8,17 @@ from typing import cast
 
 from orchestr8.api.application import STORED_KIND, UPDATE_CAUSE, Application
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.operation import FAILED, RELEASE, ROLLBACK, WATCH, SiteOutage, operation_command
+from orchestr8.api.operation import (
+    FAILED,
+    REHEARSAL_FAILED,
+    REHEARSAL_IMPOSSIBLE,
+    RELEASE,
+    ROLLBACK,
+    WATCH,
+    Operation,
+    SiteOutage,
+    operation_command,
+)
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.problems import Problem, affected_object
@@ -26,7 +36,7 @@ def stopped_applications(view: View, now: dt.datetime, namespace: str | None = N
             cancel, follow = (operation_command(verb, each.name, each.namespace) for verb in ("cancel", "follow"))
             yield Problem(
                 reason=STOPPED_BY_RELEASE,
-                cause=f"stopped by {each.name}, whose release command needs its volume",
+                cause=f"stopped by {each.name} while its data is migrated",
                 hurts=affected_object(deployment.kind, each.namespace, name),
                 remedy=f"{cancel}  # or wait for it: {follow}",
             ).as_outage()
@@ -50,7 +60,11 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Report what no command has shown. A later release or rollback ends the problem, as does the record's expiry."""
+    return (problem for problem, _ in failed_releases(view))
+
+
+def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
+    """Report what nobody may have seen. A later release or rollback ends the problem, as does the record's expiry."""
     found = (each for each in operations_in(view) if each.spec.type in (RELEASE, WATCH, ROLLBACK))
     ordered = sorted(found, key=lambda each: each.status.arrival)
     for (namespace, name), each in {(e.namespace, e.spec.target.partition("/")[2]): e for e in ordered}.items():
@@ -58,10 +72,17 @@ def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
         remedy = operation_command("follow", each.name, namespace)
         if status.phase == FAILED and each.spec.type == WATCH and status.committed:
             remedy = (status.error and status.error.hint) or remedy
-            yield Problem(reason="ErrorsAfterRelease", cause=status.message, hurts=hurts, remedy=remedy, lasting=True)
+            reason, cause = "ErrorsAfterRelease", status.message
         elif status.phase == FAILED and status.change_cause.startswith(UPDATE_CAUSE):
             cause = f"the {status.change_cause} failed, and this digest will not be tried again: {status.message}"
-            yield Problem(reason="UpdateFailed", cause=cause, hurts=hurts, remedy=remedy, lasting=True)
+            reason = "UpdateFailed"
+        elif (
+            status.phase == FAILED and status.error and status.error.reason in (REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE)
+        ):
+            reason, cause = "RehearsalFailed", status.message
+        else:
+            continue
+        yield Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, lasting=True), each
 
 
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:

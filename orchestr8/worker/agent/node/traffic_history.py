@@ -21,7 +21,7 @@ from orchestr8.api.network.site_traffic import BOUNDS_SECONDS, COLUMNS, SITE_PAT
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream
-from orchestr8.rpc.methods.sites import USAGE_SITES, SiteRows, SitesParams
+from orchestr8.rpc.methods.sites import USAGE_PAGES, USAGE_SITES, PagesParams, SiteRows, SitesParams
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
 from orchestr8.util.exposition import Exposition, Histogram
@@ -29,6 +29,7 @@ from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.node.page_sample import PageSample
 from orchestr8.worker.agent.pods.container_spec import is_proxy
 
 FILE = "traffic-history"
@@ -40,6 +41,7 @@ _LINE = re.compile(
     rf"(?m)^(?:# ({UID_PATTERN})\n)?(\d{{1,10}}) ({SITE_PATTERN})((?: \d{{1,12}}){{{COLUMNS}}})\n".encode()
 )
 _TAKE_BYTES_MAX = 2 * limits.MIB
+_PAGES_BYTES_MAX = 128 * limits.KIB
 _TAKE_SECONDS = 5.0
 _SAVE_SECONDS = 300.0
 _LAST_SAVE_SECONDS = 2.0
@@ -145,8 +147,9 @@ class TrafficHistory:
         self._clock = clock
         self._assignments = assignments
         self._counts = SiteCounts({})
+        self._pages = PageSample()
         self._is_saved = True
-        self.service = RpcService(USAGE_SITES.streamed_by(self._serve))
+        self.service = RpcService(USAGE_SITES.streamed_by(self._serve), USAGE_PAGES.streamed_by(self._serve_pages))
 
     def metrics(self) -> bytes:
         return self._counts.metrics()
@@ -181,6 +184,8 @@ class TrafficHistory:
             if text := await self._host.volumes.take_file(uid, volume, name, _TAKE_BYTES_MAX):
                 self._counts.add_lines(text, minute)
                 self._is_saved = False
+            text = await self._host.volumes.take_file(uid, volume, site_traffic.PAGES_FILE, _PAGES_BYTES_MAX)
+            self._pages.add_lines(text, trio.current_time())
 
     async def _save(self) -> None:
         if self._is_saved:
@@ -191,6 +196,9 @@ class TrafficHistory:
             self._is_saved = True
         except VolumeFailed as error:
             get_logger().info("failed to save the traffic history", why=error.message)
+
+    async def _serve_pages(self, request: PagesParams, stream: ReplyStream[list[tuple[str, str]]]) -> None:
+        await stream.send(self._pages.read(request, trio.current_time()))
 
     async def _serve(self, request: SitesParams, stream: ReplyStream[SiteRows]) -> None:
         for site in list(self._counts.rows):

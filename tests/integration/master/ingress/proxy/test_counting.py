@@ -13,7 +13,8 @@ import pytest
 from orchestr8.api.network.site_traffic import ERRORS, FIRST_BUCKET, REQUESTS, add_rows, percentile_seconds
 from orchestr8.master.ingress.proxy.counting import SAMPLE_WEIGHT
 from orchestr8.master.ingress.routes.model import HostPattern, Listener, Routes, Rule, RuleBackend, VirtualHost
-from orchestr8.rpc.methods.sites import SitesParams
+from orchestr8.rpc.methods.sites import PagesParams, SitesParams
+from orchestr8.worker.agent.node.page_sample import PageSample
 from orchestr8.worker.agent.node.traffic_history import SiteCounts
 from tests.cluster.api import until
 from tests.support.haproxy import running_proxy
@@ -119,3 +120,22 @@ def test_no_request_is_lost_or_counted_twice_across_reloads(tmp_path, echoes, de
             assert proxy.ask(HTTP, "reloaded.lab").status == 200
         assert _wait_for(proxy, "reloaded.lab", 5)[ERRORS] == 0
         assert "cannot count" not in proxy.log
+
+
+def test_only_successful_gets_are_sampled_and_without_their_secrets(tmp_path, echoes):
+    def sampled(uid: str = "first") -> set[str]:
+        sample = PageSample()
+        sample.add_lines(file.read_bytes() if file.exists() else b"", 0)
+        return {path for _, path in sample.read(PagesParams(uid, ["pages.lab"]), 0)}
+
+    with running_proxy(tmp_path) as proxy:
+        file, routes = proxy.traffic.with_name("pages"), _routes(echoes.start("web"), host="pages.lab")
+        proxy.serve(msgspec.structs.replace(routes, namespace_uids=(("shop", "first"),)))
+        tokens = (uuid.uuid4(), uuid.uuid4().hex, "aB3dE_fG7hI-jK9lM_nO1pQ", "a;session=1")
+        for path in ("/crash/page", *(f"/reset/{each}" for each in tokens), "/search?q=secret"):
+            proxy.ask(HTTP, "pages.lab", path)
+        proxy.ask(HTTP, "pages.lab", "/posted", method="POST")
+        proxy.ask(HTTP, "pages.lab", "/private", headers={"authorization": "Bearer secret"})
+        proxy.ask(HTTP, "pages.lab", last := "/blog/the-10-best-teas-of-the-year/")
+        assert until("the paths are reported", sampled, holds=lambda paths: last in paths) == {"/search", last}
+        assert "secret" not in file.read_text() and not sampled("second")

@@ -31,7 +31,8 @@ NOT_REASONS = """
 NO_COMMAND = {
     "the application or its manifest has a bug, which the printed command shows": """
         CrashLoopBackOff Error Failed Unhealthy ReadinessGatesNotReady CreateContainerError RunContainerError
-        FailedCreate NotServed SourceFailed AuthServiceFailing HighErrorRate ReleaseFailed UpdateFailed""",
+        FailedCreate NotServed SourceFailed AuthServiceFailing HighErrorRate ReleaseFailed UpdateFailed
+        RehearsalFailed""",
     "the user must choose between adding capacity and asking for less": """
         Unschedulable ClaimWaits MemoryPressure PIDPressure RuntimeSlow SlowDisk TooMuch NoRelay""",
     "the user must comply with a webhook or policy, or repair it": "FailedDelete FailedReconcile",

@@ -1,0 +1,102 @@
+"""A rehearsal stops bad versions and passes good ones. No request may fail in these stories."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.operations.output import revealed_output
+from orchestr8.master.status.problems.releases import failed_releases
+from tests.simulation.combinations.actions import ACTIONS, Action
+from tests.simulation.combinations.descriptions import application, deploy_command, source_files
+from tests.simulation.combinations.run import check
+from tests.simulation.combinations.scenario import Scenario
+
+
+@pytest.fixture
+def perform(monkeypatch):
+    def run(story, projects=""):
+        monkeypatch.setitem(ACTIONS, "story", Action(story, (), 0, (), is_crash=False))
+        check(Scenario.parse(f"seed=1 copy=2 {projects}; 0s story"))
+
+    return run
+
+
+async def deploy(owner, options="", *, app="wiki", passes=False, flaw="", migration="", **traits):
+    version = owner.images.new_version(app, flaw, migration)
+    vars(version).update(traits)
+    result = await owner.attempt(f"{deploy_command(owner.images, owner.site(app), version)} {options}")
+    assert (not result.exit_code, owner.version(app) is version) == (passes, passes), result.output
+    return " ".join(result.output.split())
+
+
+def test_breaking_migration_passes_and_a_visited_page_that_breaks_does_not(perform):
+    async def story(owner):
+        report = await deploy(owner, "--rehearse", migration="breaks", passes=True)
+        assert "breaks the old version" in report and "The migration took" in report
+        proxy, uid = owner.proxies.running()[0], owner.cluster.view.get(Namespace, "", "default").metadata.uid
+        lines = "".join(f"{uid} wiki.default.test {path}\n" for path in ("/visited", "/gone"))
+        proxy.worker.host.volumes.sampled[proxy.sandbox.pod_uid] = lines.encode()
+        report = await deploy(owner, pages={"/visited": 500, "/gone": 404, "/site.css": 404})
+        assert "breaks wiki.default.test/visited: 200 before, 500 now" in report and "| 500 for /visited" in report
+        assert "/site.css: 200 before, 404 now, although / refers to it" in report
+        assert "removes wiki.default.test/gone" in report
+        status = (await owner.attempt("status -o json")).output
+        assert "RehearsalFailed" in status
+        assert "/visited" not in status + await owner.cluster.run("get operations,apps,events -o json")
+        ((_, release),) = failed_releases(view := owner.cluster.view)
+        assert "/visited" not in str([*revealed_output(view, release, Identity("guest", ()))])
+
+    perform(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("app", "projects"), [("shop", ""), ("wiki", "wiki=job"), ("shop", "shop=command")])
+def test_each_kind_of_application_stops_flaws(perform, app, projects):
+    async def story(owner):
+        assert "breaks the old" in await deploy(owner, "--rehearse", app=app, migration="breaks", passes=True)
+        assert "syntax error" in await deploy(owner, app=app, flaw="migration")
+        assert "crashed after some requests" in await deploy(owner, app=app, crashes_after=20)
+        report = await deploy(owner, "--ignore-rehearsal", app=app, passes=True, pages={"/site.css": 404})
+        assert "the rehearsal failed" in report and "breaks the old" not in report
+
+    perform(story, projects)
+
+
+@pytest.mark.slow
+def test_edits_and_pushes_are_rehearsed_but_releases_in_a_copy_are_not(perform):
+    async def story(owner):
+        cluster, images, site = owner.cluster, owner.images, owner.site("wiki")
+        edited = application(site, images.publish(images.new_version("wiki", "500")))
+        edited["spec"]["rehearse"] = True
+        await owner.attempt("apply -f -", json.dumps(edited))
+        assert await owner.wait_until(lambda: any(failed_releases(cluster.view)), 120)
+        good, bad = images.new_version("wiki"), images.new_version("wiki", "500")
+        await cluster.run(f"deploy {images.commit(good, source_files(site, good))} --name wiki --every 10s --rehearse")
+        assert not any(failed_releases(cluster.view))
+        images.commit(bad, source_files(site, bad))
+        assert await owner.wait_until(lambda: any(failed_releases(cluster.view)), 120)
+        await cluster.run("clone default staging")
+        result = await owner.attempt(f"deploy --image {images.publish(good)} --name wiki -n staging")
+        assert not result.exit_code and "Rehearsing" not in result.output
+
+    perform(story)
+
+
+@pytest.mark.slow
+def test_release_fails_without_room_for_a_copy(perform):
+    async def story(owner):
+        await owner.cluster.run("cordon w1 w2")
+        assert "the rehearsal could not run" in await deploy(owner, "--rehearse")
+        await owner.cluster.run("uncordon w1 w2")
+
+    perform(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["4s cancel oldest cancel", "12s cancel oldest delete", "12s kill-leader 5"])
+def test_copy_is_removed_after_an_interruption(event):
+    check(Scenario.parse(f"seed=1 copy=2; 0s rehearse wiki adds; {event}"))
