@@ -23,10 +23,13 @@ REQUESTED_BY = "orchestr8.io/requested-by"  # annotation, by which admission rec
 PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
 BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollback", "Release"
+WATCH = "Watch"  # follows a Release, and has its parameters
 DATABASE_UPGRADE, DATABASE_RESTORE = "DatabaseUpgrade", "DatabaseRestore"
 REWIND, REWIND_POINT_PREFIX = "Rewind", "rewind-"
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
+RESTRICTED = "restricted"  # an encrypted output line, for those who may read the namespace's logs
+REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE = "RehearsalFailed", "RehearsalImpossible"  # only the first blames the version
 EARLIER_DATA = "EarlierData"  # another such reason: the user must choose whether to restore deleted data
 NEEDS, STOPS, CHANGES = "needs", "stops", "changes"  # the access of a Use
 CLAIM = "PersistentVolumeClaim"

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
-from orchestr8.api.application import ApplicationSource
+from orchestr8.api.application import ApplicationSource, UpdateOptions
 from orchestr8.applications.hosts import HostChange, main_host
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.compose import build_request
@@ -46,6 +46,10 @@ class ProjectOptions:
     file: tuple[str, ...]
     profile: tuple[str, ...]
     env_file: tuple[str, ...]
+    rehearse: bool | None
+    rehearse_paths: tuple[str, ...] | None
+    ignore_rehearsal: bool
+    updates: UpdateOptions
 
 
 def deploy_project(
@@ -71,10 +75,13 @@ def deploy_project(
         other_hosts=options.host.added,
         redirected_hosts=options.host.redirected,
         removed_hosts=options.host.removed,
+        rehearse=options.rehearse,
+        rehearse_paths=options.rehearse_paths,
         origin=directory_origin(project.directory),
         is_name_implied=not options.name and project.name == directory_name,
     )
     request = replace(request, application=app, source=source, change_cause=describe_commit(project.directory))
+    request = replace(request, ignore_rehearsal=options.ignore_rehearsal, updates=options.updates)
     names = built_services(project)
     builds = {name: build_request(project, name, local=options.local, no_cache=options.no_cache) for name in names}
     warn_if_following(cluster, app.name)
