@@ -83,7 +83,7 @@ def _debian(release: str) -> Part:
     return Part(f"debian-{release}", 25, make=make, setup=("debian-packages",), load=2 * LOAD_PER_CORE)
 
 
-_FEW_SEEDS = {"O8_SEEDS": "60", "O8_CLUSTER_SEEDS": "2"}
+_FEW_SEEDS = {"O8_SEEDS": "60", "O8_STORE_SEEDS": "16", "O8_CLUSTER_SEEDS": "2"}
 _OWN_CLUSTERS = _cluster("data", "faults", "network", "plugins", "raft", "runtime")
 _ONE_MASTER = "not three_masters"
 _OTHER_DEBIAN = "bookworm" if platform.freedesktop_os_release().get("VERSION_CODENAME") == "trixie" else "trixie"
