@@ -179,17 +179,15 @@ def export(cluster: Cluster, name: str, file: Path | None) -> None:
 @_NAME_ARGUMENT
 @click.option("--to", "version", type=int, required=True, metavar="VERSION", help="The new major version.")
 @click.option("--image", default="", metavar="IMAGE", help="Use this image instead of the official one.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
+@click.option("-y", "--yes", is_flag=True, expose_value=False, help="Has no effect, because an upgrade never asks.")
 @with_cluster
-def upgrade(cluster: Cluster, name: str, version: int, image: str, yes: bool) -> None:
+def upgrade(cluster: Cluster, name: str, version: int, image: str) -> None:
     """Upgrade PostgreSQL to a new major version.
 
     The cluster holds the requests to the namespace's sites, stops the database, copies its data into a new claim,
     compares the copy, and switches to it. The old claim goes to the trash. After a failure, the old version continues.
     """
     find_database(cluster, name)
-    if not yes and sys.stdin.isatty():
-        confirm(f"Database {name} is down while its data is copied. Upgrade it?")
     path = f"{DATABASES_PATH}/{cluster.namespace}/{name}/upgrade"
     try:
         run_with_progress(cluster, path, {"version": version, "image": image}, "")
