@@ -42,3 +42,8 @@ def test_branch_of_a_deleted_application_returns_paused(perform):
         assert await owner.wait_until(lambda: owner.version("shop") is owner.images.newest("shop"), 60)
 
     perform(story, then="; 0s push good")
+
+
+def test_cancelled_rewind_loses_no_write():
+    scenario = Scenario.parse("seed=1 copy=2; 0s rewind nothing 5; 6s edit wiki; 12w cancel oldest cancel")
+    assert "its data are as before" in check(scenario).story.text()

@@ -49,7 +49,7 @@ def test_the_help_of_an_alias_names_its_command(alias):
     assert f"Alias of `orchestr8 {ALIASES[alias][1]}`" in CliRunner().invoke(main, [alias, "--help"]).stdout
 
 
-@pytest.mark.parametrize(("typed", "expected"), [("cer", ["certificate"]), ("roll", ["rollout"])])
+@pytest.mark.parametrize(("typed", "expected"), [("cer", ["certificate"]), ("roll", ["rollback", "rollout"])])
 def test_completion_does_not_offer_aliases(typed, expected):
     assert [item.value for item in main.shell_complete(click.Context(main), typed)] == expected
 
