@@ -77,9 +77,9 @@ class Host:
         self.write(f"{directory}/Dockerfile", dockerfile)
         self.write(f"{directory}/www/cgi-bin/index.cgi", PAGE.replace("VERSION", version))
 
-    def push(self, name: str, version: str) -> str:
+    def push(self, name: str, version: str, page: str = PAGE) -> str:
         """Move the tag ``latest`` to an image of the application that has a HEALTHCHECK."""
-        files = {"www/cgi-bin/index.cgi": (PAGE.replace("VERSION", version).encode(), 0o755)}
+        files = {"www/cgi-bin/index.cgi": (page.replace("VERSION", version).encode(), 0o755)}
         check = {"Test": ["CMD-SHELL", CHECK], "Interval": 5 * 10**9, "Retries": 1}
         base = images.build(name, "latest", images.busybox_files(), cmd=["sh", "-c", SERVE], health_check=check)
         images.push(images.stack(name, "latest", base, [files]), f"{self.lab[REGISTRY_HOST].ip}:5000")
@@ -128,6 +128,24 @@ def test_version_that_fails_its_healthcheck_gets_no_request(host: Host) -> None:
     assert not load.failures
     assert failed.returncode == 1 and "500" in failed.stderr and "https://" not in failed.stdout, failed.stderr
     assert host.page("store.test") == "welcome"
+
+
+@pytest.mark.slow
+def test_followed_image_is_undone_for_errors_that_no_rehearsal_sees(host: Host) -> None:
+    def search() -> set[int]:
+        return {ask(host.lab["h1"].ip, "news.test", "/?typo", trust=host.authority("news.test"))[0] for _ in range(25)}
+
+    def wait_for_status(status: int) -> None:
+        until(f"searches return {status}", search, holds=lambda found: found == {status}, seconds=300, step=3)
+
+    host(f"orchestr8 deploy --image {host.push('news', 'one')} --port 8080 --host news.test --every 2s --watch 10m")
+    wait_for_status(200)
+    until("the requests are counted", lambda: host("orchestr8 top sites"), holds=lambda text: "news.test" in text)
+    host.push("news", "two", PAGE.replace("$DATABASE", "$QUERY_STRING"))
+    wait_for_status(500)
+    wait_for_status(200)
+    assert host.page("news.test") == "one"
+    until("it is reported", lambda: host.run("orchestr8 status -o json").stdout, holds=lambda t: "ErrorsAfter" in t)
 
 
 def test_health_path_replaces_the_healthcheck_and_follows_the_host_name(host: Host) -> None:

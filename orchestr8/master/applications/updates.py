@@ -78,12 +78,13 @@ class ImageFollower:
 
     async def run(self, _: StartedJob) -> None:
         while app := find_application(self._deps.store.view(), self._meta.namespace, self._meta.name):
-            if not (app.has_new_spec or self._observe().unfinished):
-                await self._advance(app)
+            seen = ObservedApplication(self._deps.store.view(), self._meta.namespace, self._meta.name)
+            if not (app.has_new_spec or seen.unfinished):
+                await self._advance(app, seen)
             await trio.sleep(min(self._every_seconds, _TICK_SECONDS))
 
-    async def _advance(self, app: Application) -> None:
-        deps, seen, user = self._deps, self._observe(), self._find_user(app)
+    async def _advance(self, app: Application, seen: ObservedApplication) -> None:
+        deps, user = self._deps, self._find_user(app)
         tags = dict(sorted(_used_tags(seen), key=lambda each: each[1].pod is not None))
         known = {each.name: each for each in app.status.images}
         images = [await self._check(known.get(name, FollowedImage(name)), tags[name], user) for name in sorted(tags)]
@@ -142,9 +143,6 @@ class ImageFollower:
         view = self._deps.store.view()
         uid, owner = reveal(view, app.status.updater, tuple[str, Owner]) if app.status.updater else ("", None)
         return owner.active_identity(view, self._deps.trust.revoked) if owner and uid == self._meta.uid else None
-
-    def _observe(self) -> ObservedApplication:
-        return ObservedApplication(self._deps.store.view(), self._meta.namespace, self._meta.name)
 
 
 def _update_request(seen: ObservedApplication, images: dict[str, str]) -> ReleaseRequest:

@@ -29,7 +29,7 @@ _EARLIER_MINUTES, _RECENT_MINUTES = 30, 5
 
 async def read_earlier_share(session: ReleaseSession, state: ReleaseState) -> float | None:
     """Return the share of requests that fail before a release, or None if the release is not to be watched."""
-    if not (state.ingress and state.was_available and state.changes_pods and _watch_seconds(session)):
+    if not (state.ingress and state.was_available and state.changes_pods and _observe(session).updates.watch_seconds):
         return None
     if (share := earlier_share(await _read_minutes(session, state, _EARLIER_MINUTES))) is None:
         session.run.print(NOTE, "This release will not be watched, because the site has had too few requests.")
@@ -78,7 +78,7 @@ async def _wait_for_verdict(session: ReleaseSession, state: ReleaseState, templa
         if is_blamed and errors_before is not None and counts[ERRORS] > errors_before:
             hint = await repair_command(session, state) if seen.claims else ""
             return f"the error rate rose after the release: {figures}. No data was rolled back", hint
-        if now.timestamp() >= began + _watch_seconds(session):
+        if now.timestamp() >= began + (seen.updates.watch_seconds or 0):
             session.run.print(RESULT, f"The release stays: {figures}.")
             break
         errors_before = counts[ERRORS] if is_blamed else None
@@ -104,10 +104,6 @@ def _templates_digest(session: ReleaseSession, state: ReleaseState) -> str:
     keys = (key for key in (("Deployment", state.main), *state.restarted) if key[0] != "Job")
     found = (find_workload(session.view, session.namespace, key) for key in keys)
     return digest([codec.to_builtins(each)["spec"]["template"] for each in found if each])
-
-
-def _watch_seconds(session: ReleaseSession) -> int:
-    return _observe(session).updates.watch_seconds or 0
 
 
 def _observe(session: ReleaseSession) -> ObservedApplication:

@@ -55,6 +55,7 @@ class Images:
             contexts = SimpleNamespace(of=lambda _, blobs=FakeBlobs(): blobs, remove_abandoned=lambda _: None)  # noqa: B008
             files = SimpleNamespace(contexts=contexts, list_workspaces=set, remove_workspace=lambda namespace: None)
             files.workspace = lambda namespace: home / "no-workspace"
+            files.prune = files.remove_oldest_cache = lambda *_: 0
             worker.build_tools = BuildTools(None, files)
             worker.runtime.images.add(PAUSE_IMAGE)
         cluster.world.read_commit = AsyncMock(side_effect=AssertionError("no source has manifests"))

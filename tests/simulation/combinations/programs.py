@@ -265,7 +265,7 @@ class Programs:
                 (HEALTH_COMMAND,): self._check,
             }
             main = commands.get(process.argv, self._serve_application)
-        elif "/postgres:" in spec.image:
+        elif re.search("/postgres[:@]", spec.image):
             is_server = spec.name == CONTAINER and process.argv == spec.command
             main = self._serve_database if is_server else self._run_database_script
         elif (main := self.other.get(spec.name)) is None:
@@ -276,4 +276,6 @@ class Programs:
 
 
 def _version_line(program: Program) -> str:
-    return f"version {re.search(r'postgres:([0-9]+)', program.spec.image)[1]}"
+    image = program.spec.image
+    tag = program.worker.runtime.images.published[image].image.names[0] if "@" in image else image
+    return f"version {re.search(r'postgres:([0-9]+)', tag)[1]}"

@@ -19,7 +19,7 @@ def watches(owner):
 
 
 async def count_requests(owner, outcome, seconds):
-    """Add to a proxy's counts. The simulation's own client would report real errors as findings."""
+    """Add to a proxy's counts. A model that fails every request would not pass its release."""
     proxy, host = owner.proxies.running()[0], "shop.default.test"
     backend = owner.proxies._find_listener(proxy, host).virtual_hosts[0].rules[0].backends[0]
     for _ in range(seconds):
@@ -32,8 +32,8 @@ async def count_requests(owner, outcome, seconds):
 def test_a_watch_yields_to_the_owner_and_undoes_only_a_release_that_adds_errors(perform):
     async def story(owner):
         cluster = owner.cluster
-        await count_requests(owner, OK, 6)
-        await cluster.run(f"{deploy(owner, 'shop')} --watch 10m")
+        await count_requests(owner, OK, 66)  # a namespace's first minute is not counted
+        assert "undoes this release" in (await cluster.attempt(f"{deploy(owner, 'shop')} --watch 10m")).output
         await cluster.run("rollout undo deploy/shop")
         await cluster.wait_for("the watch ends", lambda: watches(owner) == ["Succeeded"])
         await cluster.run(deploy(owner, "shop"))
