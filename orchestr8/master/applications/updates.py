@@ -13,7 +13,7 @@ from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse
-from orchestr8.api.operation import RELEASE, ReleaseParameters
+from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.followed_images import major_tag_pattern, pinned_images, with_newest, with_seen
@@ -36,10 +36,10 @@ from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
-from orchestr8.util.clock import to_seconds
+from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.retries import Backoff
 
-_TICK_SECONDS, _LOOKUP_SECONDS, _PUBLIC_SECONDS_MIN = 30, 100, 60
+_TICK_SECONDS, _LOOKUP_SECONDS, _PUBLIC_SECONDS_MIN, _RETRY_SECONDS = 30, 100, 60, 6 * 3_600
 _AFTER_ERRORS = Backoff(60.0, 3_600.0)
 
 
@@ -73,7 +73,7 @@ class ImageFollower:
 
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps, self._meta, self._options = deps, app.obj.metadata, app.spec.updates
-        self._every_seconds = app.spec.updates.every_seconds or 0
+        self._every_seconds, self._retry_at = app.spec.updates.every_seconds or 0, 0.0
         self._answers: dict[str, tuple[float, int, NewestImage]] = {}  # with their expiry and the failures in a row
 
     async def run(self, _: StartedJob) -> None:
@@ -87,6 +87,12 @@ class ImageFollower:
         deps, user = self._deps, self._find_user(app)
         tags = dict(sorted(_used_tags(seen), key=lambda each: each[1].pod is not None))
         known = {each.name: each for each in app.status.images}
+        last, self._retry_at = seen.releases[-1] if seen.releases else None, 0.0
+        if last and last.status.error and last.status.error.reason == REHEARSAL_IMPOSSIBLE:  # no fault of the digests
+            self._retry_at = past_time(last.status.updated_at, deps.clock.now()).timestamp() + _RETRY_SECONDS
+            for name, image in reveal(seen.view, last.spec.parameters["request"], ReleaseRequest).images.items():
+                tried = known.get(name, FollowedImage(name))
+                known[name] = replace(tried, seen=tuple(each for each in tried.seen if each not in image))
         images = [await self._check(known.get(name, FollowedImage(name)), tags[name], user) for name in sorted(tags)]
         # A project's images may only work together, but a database must not share their fate.
         due = [each for each in images if tags[each.name].pod and self._is_due(each)]
@@ -137,7 +143,8 @@ class ImageFollower:
         if image.since is None or image.error or unfinished_requests(view, self._meta.namespace):
             return False
         is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None
-        return is_open and (not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age)
+        has_aged = not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age
+        return is_open and has_aged and clock.now().timestamp() >= self._retry_at
 
     def _find_user(self, app: Application) -> Identity | None:
         view = self._deps.store.view()

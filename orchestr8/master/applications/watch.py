@@ -60,7 +60,8 @@ async def perform_watch(run: OperationRun) -> None:
         if not verdict or _is_superseded(session, state, templates):
             await run.succeed(None)
             return
-        await store_state(session, state)
+        if not state.breaks_previous:  # the commit leads to the undo
+            await store_state(session, state)
     raise OperationFailed(*run.operation.status.result)
 
 
@@ -77,7 +78,8 @@ async def _wait_for_verdict(session: ReleaseSession, state: ReleaseState, templa
         is_blamed = has_risen(counts, earlier) and all(each.status.available_replicas for each in databases)
         if is_blamed and errors_before is not None and counts[ERRORS] > errors_before:
             hint = await repair_command(session, state) if seen.claims else ""
-            return f"the error rate rose after the release: {figures}. No data was rolled back", hint
+            kept = ", and the release stays, because the old version fails on this data" * state.breaks_previous
+            return f"the error rate rose after the release: {figures}. No data was rolled back{kept}", hint
         if now.timestamp() >= began + (seen.updates.watch_seconds or 0):
             session.run.print(RESULT, f"The release stays: {figures}.")
             break

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from orchestr8.api.operation import WATCH
@@ -56,6 +57,7 @@ def test_a_watch_yields_to_the_owner_and_undoes_only_a_release_that_adds_errors(
     perform(story)
 
 
+@pytest.mark.slow
 def test_a_database_follows_its_tag(perform):
     async def story(owner):
         cluster = owner.cluster

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from orchestr8.master.access.operation_requests import operations_in
@@ -65,6 +66,7 @@ async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
         assert len(updates(cluster)) == 2
 
 
+@pytest.mark.slow
 async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock):
     services = {
         "migrate": {"image": TAG, "command": ["sh", "-c", "echo ran >> /data/log"], "volumes": ["data:/data"]},
@@ -98,3 +100,17 @@ async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock
         await cluster.run("rollout undo app/shop")
         await cluster.run(command)
         assert images(cluster, "web") == [TAG]
+
+
+@pytest.mark.slow
+async def test_a_digest_is_tried_again_if_its_rehearsal_had_no_room(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        move(cluster, 1)
+        await cluster.run(f"deploy --image {TAG} --every 1m")
+        await cluster.run("cordon w1 w2")
+        second = move(cluster, 2)
+        await cluster.problem("UpdateFailed")
+        await cluster.run("uncordon w1 w2")
+        await finish_update(cluster, 2)
+        assert images(cluster, "shop") == [second]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
-from typing import cast
 
 from orchestr8.api.application import STORED_KIND, UPDATE_CAUSE, Application
 from orchestr8.api.custom.object import CustomObject
@@ -70,15 +69,12 @@ def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
     for (namespace, name), each in {(e.namespace, e.spec.target.partition("/")[2]): e for e in ordered}.items():
         status, hurts = each.status, affected_object("application", namespace, name)
         remedy = operation_command("follow", each.name, namespace)
-        if status.phase == FAILED and each.spec.type == WATCH and status.committed:
+        if status.phase == FAILED and each.spec.type == WATCH and status.result:
             remedy = (status.error and status.error.hint) or remedy
             reason, cause = "ErrorsAfterRelease", status.message
         elif status.phase == FAILED and status.change_cause.startswith(UPDATE_CAUSE):
-            cause = f"the {status.change_cause} failed, and this digest will not be tried again: {status.message}"
-            reason = "UpdateFailed"
-        elif (
-            status.phase == FAILED and status.error and status.error.reason in (REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE)
-        ):
+            reason, cause = "UpdateFailed", f"the {status.change_cause} failed: {status.message}"
+        elif each.is_finished and status.error and status.error.reason in (REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE):
             reason, cause = "RehearsalFailed", status.message
         else:
             continue
@@ -86,8 +82,8 @@ def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
 
 
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
-    for stored in view.stored_list(STORED_KIND):
-        app, (_, namespace, name) = Application.of(cast("CustomObject", stored.obj)), stored.key
+    for app in (Application.of(e.obj) for e in view.stored_list(STORED_KIND) if isinstance(e.obj, CustomObject)):
+        namespace, name = app.obj.metadata.namespace, app.obj.metadata.name
         errors = [f"cannot check for a newer {each.name}: {each.error}" for each in app.status.images if each.error]
         if errors and app.spec.updates.every_seconds:
             hurts, remedy = affected_object(app.obj.kind, namespace, name), "check the tag and the pull secrets"

@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
+from orchestr8.api.pods.pod import Pod
 from orchestr8.error_boundary import raising
 from orchestr8.rpc.methods import ReplyStream
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
@@ -49,10 +50,9 @@ class NewestImages:
         return tuple(_with_local_digest(each, local_images) for _, each in self._known.values())
 
     async def _serve(self, request: TagLookup, stream: ReplyStream[NewestImage]) -> None:
-        assignments, reference = self._assignments(), parse(request.image)
-        secrets = assignments.pull_secrets(pod) if (pod := assignments.pods().get(request.pod_uid)) else []
-        sources = pull_sources(reference, secrets, assignments.settings().spec.registries, assignments.secret)
-        await stream.send(_with_local_digest(await self._resolve_tag(reference, sources), await self._store.list()))
+        if pod := self._assignments().pods().get(request.pod_uid):
+            newest = await resolve_for_pod(self._store, self._assignments(), pod, request.image)
+            await stream.send(_with_local_digest(newest, await self._store.list()))
 
     async def run(self) -> None:
         registries: tuple[RegistrySettings, ...] = ()
@@ -65,26 +65,34 @@ class NewestImages:
                 self._on_change()
             for reference, sources in wanted.items():
                 if reference not in self._known or self._known[reference][0] <= trio.current_time():
-                    result = await self._resolve_tag(reference, sources)
+                    result = await _resolve(self._store, self._assignments(), reference, sources)
                     due_at = trio.current_time() + (RETRY_SECONDS if result.error else CHECK_SECONDS)
                     self._known[reference] = (due_at, result)
                     self._on_change()
             with trio.move_on_at(min((due_at for due_at, _ in self._known.values()), default=float("inf"))):
                 await self.changed.wait()
 
-    async def _resolve_tag(self, reference: Reference, sources: Sequence[PullSource]) -> NewestImage:
-        error = f"timed out after {_TIMEOUT_SECONDS:.0f} s"
-        trusted = trust(self._assignments().settings().spec.registries)
-        with trio.move_on_after(_TIMEOUT_SECONDS):
-            for name, login, _ in sources:
-                try:
-                    with raising(ImagePullFailed, "a tag lookup", ImagePullFailed, image=name):
-                        digest = await self._store.tag_digest(f"{name}:{reference.tag}", trusted, login)
-                except ImagePullFailed as failure:
-                    error = failure.message
-                else:
-                    return NewestImage(name=reference.exact, digests=(digest,))
-        return NewestImage(name=reference.exact, error=error[:_ERROR_CHARS])
+
+async def resolve_for_pod(store: ImageStore, known: Assignments, pod: Pod, image: str) -> NewestImage:
+    sources = pull_sources(parse(image), known.pull_secrets(pod), known.settings().spec.registries, known.secret)
+    return await _resolve(store, known, parse(image), sources)
+
+
+async def _resolve(
+    store: ImageStore, known: Assignments, reference: Reference, sources: Sequence[PullSource]
+) -> NewestImage:
+    error = f"timed out after {_TIMEOUT_SECONDS:.0f} s"
+    trusted = trust(known.settings().spec.registries)
+    with trio.move_on_after(_TIMEOUT_SECONDS):
+        for name, login, _ in sources:
+            try:
+                with raising(ImagePullFailed, "a tag lookup", ImagePullFailed, image=name):
+                    digest = await store.tag_digest(f"{name}:{reference.tag}", trusted, login)
+            except ImagePullFailed as failure:
+                error = failure.message
+            else:
+                return NewestImage(name=reference.exact, digests=(digest,))
+    return NewestImage(name=reference.exact, error=error[:_ERROR_CHARS])
 
 
 def _with_local_digest(newest: NewestImage, local_images: Sequence[Image]) -> NewestImage:

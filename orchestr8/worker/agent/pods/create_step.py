@@ -22,8 +22,8 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing, environment, service_links
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.images import registries
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
+from orchestr8.worker.agent.images.tag_updates import resolve_for_pod
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
 from orchestr8.worker.agent.pods.container_devices import prepare_devices
@@ -256,29 +256,18 @@ class ImageStep:
                 digests = (each.partition("@")[2] for each in image.names)
                 ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
                 check = await self._store.health_check(image)
-                is_ambiguous = step.policy == "Always" and len(ids) > 2  # as for an image with several architectures
-                digest = await self._registry_digest(pod, step.image) if is_ambiguous else ""
+                is_ambiguous = step.policy == "Always" and len(ids) > 2 and "@" not in step.image  # multi-architecture
+                newest = is_ambiguous and await resolve_for_pod(self._store, self._assignments(), pod, step.image)
                 report = inspection.ImageReport(
                     ids=ids[:_REPORTED_MAX],
                     volumes=image.volumes[:_REPORTED_MAX],
-                    digest=digest if digest in ids else "",
+                    digest=next((each for each in newest.digests if each in ids), "") if newest else "",
                     health_check=check if len(msgspec.json.encode(check)) <= _HEALTH_CHECK_BYTES else None,
                 )
         text = msgspec.json.encode(report).decode()
         return lambda now: msgspec.structs.replace(
             now.with_problem(name, None), images=now.images | {name}, reports={**now.reports, name: text}
         )
-
-    async def _registry_digest(self, pod: Pod, image: str) -> str:
-        """Return the digest that the registry has for a tag, or "" if it does not answer."""
-        assignments, reference = self._assignments(), parse(image)
-        settings = assignments.settings().spec.registries
-        sources = registries.pull_sources(reference, assignments.pull_secrets(pod), settings, assignments.secret)
-        for name, login, _ in () if reference.digest else sources:
-            with contextlib.suppress(ImagePullFailed):
-                tag = f"{name}:{reference.tag}"
-                return await self._store.tag_digest(tag, registries.trust(settings), login)
-        return ""
 
     async def _is_present(self, image: str) -> bool:
         try:
