@@ -160,6 +160,6 @@ async def _build(service: BuildService, request: BuildParams, task: PodTask, str
     number, blobs = int(request.dockerfile.rpartition("# ")[2]), []
     for data in (_manifest(number), b"configuration %d" % number):
         service._context.host.blobs.wholes[_digest(data)] = data
-        service._keep_blob(_digest(data))
         blobs.append(ImageBlob(digest=_digest(data), size_bytes=len(data)))
+    service._loaded.keep(blobs)
     return BuildResult(blobs=tuple(blobs), details=_DETAILS)

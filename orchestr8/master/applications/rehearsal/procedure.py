@@ -41,7 +41,7 @@ def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan) -> bool:
     if not is_on or find_copy(session.view, session.namespace):
         return False
     if session.request.up is not None:
-        session.warn("`compose up` does not rehearse a release: use `orchestr8 deploy` for that")
+        session.warn("`compose up` does not rehearse a release: only `deploy` does")
     elif any(has_served(session.view, each) for key, each in checked.plan.live.items() if key[0] in WORKLOAD_KINDS):
         return True
     else:
