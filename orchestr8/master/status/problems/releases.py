@@ -83,8 +83,8 @@ def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
 
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
     for app in (Application.of(e.obj) for e in view.stored_list(STORED_KIND) if isinstance(e.obj, CustomObject)):
-        namespace, name = app.obj.metadata.namespace, app.obj.metadata.name
         errors = [f"cannot check for a newer {each.name}: {each.error}" for each in app.status.images if each.error]
         if errors and app.spec.updates.every_seconds:
-            hurts, remedy = affected_object(app.obj.kind, namespace, name), "check the tag and the pull secrets"
+            hurts = affected_object(app.obj.kind, app.obj.metadata.namespace, app.obj.metadata.name)
+            remedy = "check the tag, the pull secrets, and `insecure` or `caBundle` in ClusterSettings' spec.registries"
             yield Problem(reason="ImageNotChecked", cause="; ".join(errors), hurts=hurts, remedy=remedy)
