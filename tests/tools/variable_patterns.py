@@ -15,6 +15,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 # The keys are FILE:FUNCTION, below orchestr8/.
 REVIEWED = {
+    "applications/followed_images.py:major_tag_pattern": "the keys of a constant table",
+    "master/applications/updates.py:_check": "the values of that table",
     "api/cluster/authentication_validation.py:_selects_claim": "callers pass literal claim names",
     "api/images/dockerfile/ignore_rules.py:_parse_token": "one character class, without repetition",
     "compose/builds.py:running_builds": "DNS labels, in the command or in the limited child process",

@@ -4,7 +4,7 @@ wal/runs       the start script's record of when the server started and stopped
 wal/0*         the spool: full segments that have not been uploaded
 wal/position   the node's record of the last upload, which returns with the data after a rollback
 wal/flush      exists while a stopped server's pod waits for the last upload
-replay/        restored segments, which the start script applies up to the time in replay/until
+replay/0*      restored segments, which the start script applies up to the time in replay/until
 """
 
 from __future__ import annotations

@@ -44,7 +44,8 @@ def rollback(
     """Return to an earlier version or time.
 
     --at rewinds an application, even a deleted one, to a second of the last seven days: its image, variables, Secrets
-    and other objects, its databases and its files. It shows the changes first, and can be undone.
+    and other objects, and PostgreSQL. Files come from the nearest earlier snapshot, usually at most five minutes
+    older. It shows the changes first, and can be undone.
 
     With --with-data, the default is the restore point from before the bad image first ran, even after a plain
     rollback. The command lists the writes that it will discard, and asks for confirmation.

@@ -26,10 +26,10 @@ from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel, channels
 from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.operations.failures import failed_releases
 from orchestr8.master.operations.output import revealed_output
 from orchestr8.master.state.batches import put, unchanged
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
-from orchestr8.master.status.problems.releases import failed_releases
 from orchestr8.problems import CrashLog
 from orchestr8.rpc.methods.workers import POD_LOGS, LogParams
 from orchestr8.store.command import Key, Txn

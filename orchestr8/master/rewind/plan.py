@@ -140,6 +140,9 @@ async def _add_data(api: RequesterApi, plan: RewindPlan, claim: str, parameters:
         )
     if data is None or (data.at > at and not parameters.is_undo):
         api.warn(f"claim {claim} has no snapshot or backup from before that time, so it keeps later writes")
+    elif data.at < at and not parameters.is_undo:
+        since = f"{data.at.astimezone(at.tzinfo):%Y-%m-%d %H:%M:%S}"
+        api.warn(f"claim {claim} returns to {since}, so it lacks any writes between then and the chosen time")
     if data and not (data.snapshot or data.entry or api.may(operation_permission("create", api.namespace))):
         raise Forbidden(f"restoring claim {claim} from {data.origin} needs the role admin, or `create` on operations")
     plan.data += [data] if data else []

@@ -8,8 +8,8 @@ import pytest
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.operations.failures import failed_releases
 from orchestr8.master.operations.output import revealed_output
-from orchestr8.master.status.problems.releases import failed_releases
 from tests.simulation.combinations.actions import ACTIONS, Action
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
 from tests.simulation.combinations.run import check

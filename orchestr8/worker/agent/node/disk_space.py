@@ -43,7 +43,7 @@ def describe_disk(node: str, mount_point: str, level: SignalLevel, holders: Mapp
     remedies = {
         TRASH: f"orchestr8 volume purge --all --node {node}  # permanently deletes the data in the trash",
         IMAGES: "orchestr8 image list  # then free an image's space with `orchestr8 image remove NAME`",
-        VOLUMES: "orchestr8 volume list -A  # then move or delete a volume, or enlarge the disk",
+        VOLUMES: "orchestr8 volume list  # then move or delete a volume, or enlarge the disk",
         _OTHER: f"du -x -d3 -h {shlex.quote(mount_point)} | sort -h | tail  # then delete unneeded files",
     }
     used = ", ".join(f"{name} {_format_size(sizes[name])}" for name in largest)
