@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.doctor.pairs import listed
 from orchestr8.master.upgrade import record
@@ -46,12 +47,12 @@ def version_skew(view: View, master_versions: Mapping[str, str]) -> Iterator[Pro
 
 
 def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield old loaded images that no pod or workload references. Nodes clean up pulled images themselves."""
+    """Yield old loaded images that no pod or workload references. Pulled and built images expire by themselves."""
     for image in view.list(LoadedImage):
         loaded_at, spec = image.metadata.creation_timestamp, image.spec
         if loaded_at is None or now - loaded_at < _UNUSED_AFTER or not spec.names:
             continue
-        if not is_used(view, image):
+        if BUILD_LABEL not in image.metadata.labels and not is_used(view, image):
             size = f"{sum(blob.size_bytes for blob in spec.blobs) / 1e6:.0f} MB"
             yield Problem(
                 reason="ImageUnused",

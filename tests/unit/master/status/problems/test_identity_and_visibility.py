@@ -7,6 +7,8 @@ import datetime as dt
 
 import pytest
 
+from orchestr8.api.images.builds import BUILD_LABEL
+from orchestr8.api.meta import with_metadata
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.status import problems_route as route
 from orchestr8.master.status.problems.listing import state_problems
@@ -62,6 +64,7 @@ def test_unused_loaded_image_is_reported_after_a_month():
     image = made("LoadedImage", spec={"names": ["docker.io/library/web:1"], "blobs": blobs})
     later = NOW + dt.timedelta(days=31)
     assert not list(unused_images(holding(image), NOW))
+    assert not list(unused_images(holding(with_metadata(image, labels={BUILD_LABEL: "web"})), later))
     for name, is_told in (("web:2", True), ("NO NAME", True), ("web:1", False), (f"web@{blobs[0]['digest']}", False)):
         for_rollback = made("ReplicaSet", spec={"template": {"spec": {"containers": [{"name": "c", "image": name}]}}})
         remedies = [each.remedy for each in unused_images(holding(image, for_rollback), later)]
