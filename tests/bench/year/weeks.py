@@ -37,7 +37,7 @@ class YearSize:
     disk_mb: int
 
 
-FULL = YearSize(weeks=50, warm_up_weeks=20, deploys_per_week=6, cron_jobs=7, disk_mb=4000)
+FULL = YearSize(weeks=50, warm_up_weeks=16, deploys_per_week=6, cron_jobs=7, disk_mb=4000)
 SHORT = YearSize(weeks=13, warm_up_weeks=7, deploys_per_week=2, cron_jobs=2, disk_mb=2500)
 
 
@@ -56,15 +56,13 @@ class _Year:
 
     def run(self) -> list[Figure]:
         server, shop = self._server, self._shop
-        incidents = (
-            server.restart_daemons,
-            partial(self._set_clock_wrong, 30 * _DAY),
-            partial(self._set_clock_wrong, -10 * _HOUR),
-            partial(self._survive, server.cut_power),
-            partial(self._survive, server.prune),
-        )
-        interval = max(1, self._size.warm_up_weeks // (len(incidents) + 1))
-        incident_by_week = {interval * number: each for number, each in enumerate(incidents, start=1)}
+        incident_by_week = {
+            1: server.restart_daemons,
+            2: partial(self._survive, server.cut_power),
+            3: partial(self._survive, server.prune),
+            4: partial(self._set_clock_wrong, -10 * _HOUR),
+            5: partial(self._set_clock_wrong, 30 * _DAY),  # far enough for the hosts' certificates to be renewed
+        }
         shop.install(self._cluster.lab.directory)
         with self._visitor.visiting():
             while self._week < self._size.weeks:
