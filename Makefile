@@ -113,7 +113,7 @@ BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
 
-bench: venv packages bench-packages test-packages install-packages
+bench: venv packages bench-packages test-packages install-packages .tmp/django
 	$(BIN)/python -m tests.bench $(BENCH_OPTIONS)
 
 bench-node: venv packages bench-packages
@@ -205,6 +205,11 @@ newest-libraries: venv
 
 .tmp/pinned-libraries: constraints.txt | venv
 	@$(call WHEELS,$@,-c constraints.txt)
+
+# The libraries of the Django application that the tests update. They run only in its image.
+.tmp/django: | venv
+	@rm -rf $@.new && $(BIN)/pip install -q --disable-pip-version-check --no-deps --target $@.new \
+	  django==5.2.7 asgiref==3.9.1 sqlparse==0.5.3 psycopg2-binary==2.9.10 gunicorn==23.0.0 packaging==25.0 && mv $@.new $@
 
 .tmp/haproxy-%: | venv
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@

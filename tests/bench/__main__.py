@@ -4,7 +4,7 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery.
+store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery, rehearsal.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, scale, writes
+from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, rehearsal, scale, writes
 from tests.bench.client import Way
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
@@ -36,6 +36,7 @@ _PARTS = (
     "api",
     "release",
     "recovery",
+    "rehearsal",
 )
 
 
@@ -56,9 +57,10 @@ class Length:
     recoveries: int = 3
     database_mib: int = 1024
     release_rounds: int = 9
+    rehearsals: int = 3
 
 
-_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8, 1)
+_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8, 1, 1)
 
 
 class Suite(Run):
@@ -127,7 +129,7 @@ def main() -> int:
     parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-results.json")
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
-    parser.add_argument("--database-mib", type=int, help="size of the database that the part `recovery` restores")
+    parser.add_argument("--database-mib", type=int, help="size of the database in the parts `recovery` and `rehearsal`")
     options = parser.parse_args()
     run = Suite(parts_of(options.only, _PARTS), _QUICK if options.quick else Length())
     without_a_cluster(run)
@@ -137,9 +139,9 @@ def main() -> int:
         if run.wants("scale", "api"):
             run.cluster("a cluster of masters", lambda: with_masters_only(run, peer))
     run.part("release", lambda: writes.against_the_release(run.length.load_seconds, run.length.release_rounds))
-    run.part(
-        "recovery", lambda: recovery.measure(options.database_mib or run.length.database_mib, run.length.recoveries)
-    )
+    database_mib = options.database_mib or run.length.database_mib
+    run.part("recovery", lambda: recovery.measure(database_mib, run.length.recoveries))
+    run.part("rehearsal", lambda: rehearsal.measure(database_mib, run.length.rehearsals))
     return run.finish(options.output)
 
 

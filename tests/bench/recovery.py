@@ -49,16 +49,21 @@ def measure(database_mib: int, rounds: int) -> list[Figure]:
     ]
 
 
-def _back_up_database(shop: Shop, host: Machine, database_mib: int) -> str:
-    """Fill the tutorial's database and back it up. Return the page that the next visitor then gets."""
-    shop.follow_tutorial(host, f"{1024 + 2 * database_mib}Mi")
+def fill_command(database_mib: int) -> list[str]:
+    """Return the arguments of `orchestr8` that fill the database ``db`` with random data."""
     statements = (
         "alter system set max_wal_size = '80MB'",  # or the log would double the size of the backup
         "select pg_reload_conf()",
         f"create table filler as select {_RANDOM_BYTES} data from generate_series(1, {database_mib * _ROWS_PER_MIB})",
         "checkpoint",
     )
-    host.run("orchestr8", "database", "shell", "db", "--admin", "--", *(f"--command={each}" for each in statements))
+    return ["database", "shell", "db", "--admin", "--", *(f"--command={each}" for each in statements)]
+
+
+def _back_up_database(shop: Shop, host: Machine, database_mib: int) -> str:
+    """Fill the tutorial's database and back it up. Return the page that the next visitor then gets."""
+    shop.follow_tutorial(host, f"{1024 + 2 * database_mib}Mi")
+    host.run("orchestr8", *fill_command(database_mib))
     host.type("orchestr8 volume backup db-postgres18")
     shop.wait_for_backups(host)
     return shop.visit(host)

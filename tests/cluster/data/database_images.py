@@ -78,8 +78,8 @@ def build(name: str) -> images.Image:
         files["etc/group"] = (base["etc/group"][0] + b"postgres:x:999:\n", 0o644)
     tools = {"sh": "dash", "awk": "mawk"} | ({"less": "less"} if engine == "postgres" else {})
     zones = (Path("/usr/share/zoneinfo", each) for each in ("UTC", "Europe/Berlin"))
-    programs = _with_libraries([Path("/usr/bin", each) for each in tools.values()])
-    files |= _read([*programs, *zones, *Path("/usr/lib/locale/C.utf8").rglob("*")])
+    programs = with_libraries([Path("/usr/bin", each) for each in tools.values()])
+    files |= read_files([*programs, *zones, *Path("/usr/lib/locale/C.utf8").rglob("*")])
     files |= {f"usr/local/bin/{name}": files.pop(f"usr/bin/{each}") for name, each in tools.items()}
     env = [f"PATH=/usr/local/bin:/bin:{path}", "LANG=C.UTF-8", "PAGER=less"]
     return images.build(engine, tag, base | files, cmd=["/bin/sh", "-ec", _SITE], env=env, volumes=_VOLUMES[engine])
@@ -102,7 +102,7 @@ def _postgres(version: int) -> tuple[Files, str]:
         )
         data = [each for pattern in patterns for each in (root / "share").glob(pattern)]
     programs = [*(root / "bin" / each for each in _POSTGRES_PROGRAMS), *(root / "lib" / each for each in modules)]
-    return _read([*_with_libraries(programs), *data]), f"{root}/bin"
+    return read_files([*with_libraries(programs), *data]), f"{root}/bin"
 
 
 def _mariadb() -> tuple[Files, str]:
@@ -111,23 +111,23 @@ def _mariadb() -> tuple[Files, str]:
     data = [
         each for pattern in ("m*/*.sql", "m*/english/*", "m*/charsets/*") for each in root.glob(f"usr/share/{pattern}")
     ]
-    files = _read([*_with_libraries(programs, f"{root}/usr/lib/{platform.machine()}-linux-gnu"), *data])
+    files = read_files([*with_libraries(programs, f"{root}/usr/lib/{platform.machine()}-linux-gnu"), *data])
     return {name.removeprefix(f"{root}/"[1:]): file for name, file in files.items()}, "/usr/bin:/usr/sbin"
 
 
 def _valkey() -> tuple[Files, str]:
     root = (_ROOT / ".tmp/valkey-server").resolve()
-    return _read(_with_libraries([root / "bin/valkey-server", root / "bin/valkey-cli"])), f"{root}/bin"
+    return read_files(with_libraries([root / "bin/valkey-server", root / "bin/valkey-cli"])), f"{root}/bin"
 
 
-def _with_libraries(programs: list[Path], library_path: str = "") -> list[Path]:
+def with_libraries(programs: list[Path], library_path: str = "") -> list[Path]:
     binaries = [each for each in programs if not each.read_bytes().startswith(b"#!")]
     env = {"LD_LIBRARY_PATH": library_path}
     linked = subprocess.run(["/usr/bin/ldd", *binaries], capture_output=True, text=True, check=True, env=env).stdout
     return [*programs, *(Path(os.path.normpath(each)) for each in re.findall(r"(/\S+) \(0x", linked))]
 
 
-def _read(paths: Iterable[Path]) -> Files:
+def read_files(paths: Iterable[Path]) -> Files:
     return {str(path).lstrip("/"): (path.read_bytes(), 0o755) for path in set(paths) if path.is_file()}
 
 

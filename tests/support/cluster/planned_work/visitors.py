@@ -12,7 +12,7 @@ import ssl
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import NamedTuple
 
@@ -73,11 +73,14 @@ class Visitors:
     """Sends requests on schedule, however long the earlier ones wait.
 
     Half of them are POSTs, and half of each kind use keep-alive connections. The caller must be in the lab's network
-    namespace, which the threads inherit. With ``trust``, the certificate of a CA, the requests use HTTPS.
+    namespace, which the threads inherit. With ``trust``, the certificate of a CA, the requests use HTTPS. With
+    ``pages``, the GETs request those paths in turn.
     """
 
-    def __init__(self, address: str, host: str, trust: str = "", per_second: int = REQUESTS_PER_SECOND) -> None:
-        self._address, self._host, self._per_second = address, host, per_second
+    def __init__(
+        self, address: str, host: str, trust: str = "", per_second: int = REQUESTS_PER_SECOND, pages: Sequence[str] = ()
+    ) -> None:
+        self._address, self._host, self._per_second, self._pages = address, host, per_second, pages
         self._tls = ssl.create_default_context(cadata=trust) if trust else None
         self._step = ""
         self._requests: list[Future[Visit]] = []
@@ -130,8 +133,9 @@ class Visitors:
     def send(self, number: int, step: str, due: float) -> Visit:
         keeps_alive = number % 4 < 2
         connection = (keeps_alive and self._take_idle()) or self._new_connection()
+        path = f"/orders/{number}" if number % 2 or not self._pages else self._pages[number // 2 % len(self._pages)]
         try:
-            connection.request("POST" if number % 2 else "GET", f"/orders/{number}", headers={"Host": self._host})
+            connection.request("POST" if number % 2 else "GET", path, headers={"Host": self._host})
             response = connection.getresponse()
             version, problem = response.read().decode(), "" if response.status == 200 else f"status {response.status}"
         except (OSError, http.client.HTTPException) as error:

@@ -1,0 +1,1 @@
+"""A Django application with PostgreSQL, in good and bad versions."""

@@ -1,0 +1,1 @@
+"""The first migration. The image adds one more for each version."""
