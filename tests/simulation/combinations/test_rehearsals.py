@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+import trio
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.master.access.identity import Identity
@@ -82,6 +83,18 @@ def test_edits_and_pushes_are_rehearsed_but_releases_in_a_copy_are_not(perform):
         await cluster.run("clone default staging")
         result = await owner.attempt(f"deploy --image {images.publish(good)} --name wiki -n staging")
         assert not result.exit_code and "Rehearsing" not in result.output
+
+    perform(story)
+
+
+@pytest.mark.slow
+def test_release_fails_if_the_old_version_does_not_respond_in_the_copy(perform):
+    async def story(owner):
+        proxy, uid = owner.proxies.running()[0], owner.cluster.view.get(Namespace, "", "default").metadata.uid
+        proxy.worker.host.volumes.sampled[proxy.sandbox.pod_uid] = f"{uid} wiki.default.test /visited\n".encode()
+        await trio.sleep(10)  # the worker collects the sample
+        owner.version("wiki").crashes_after = 1
+        assert "could not run: the old version does not respond" in await deploy(owner, "--rehearse", flaw="500")
 
     perform(story)
 

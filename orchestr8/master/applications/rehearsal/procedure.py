@@ -15,7 +15,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import PAGE_PATH, main_container
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, object_key
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
-from orchestr8.applications.rehearsed_pages import PageResults, SitePage, compare_pages
+from orchestr8.applications.rehearsed_pages import NO_RESPONSE, PageResults, SitePage, compare_pages
 from orchestr8.applications.rollback import health_path_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command
@@ -114,6 +114,8 @@ class _Rehearsal:
         sample = await self._client.read_sample()
         self._old = old = await self._client.visit([*self._required, *sample], _OLD_SECONDS)
         old.statuses |= (await self._client.visit(old.working, _OLD_SECONDS)).statuses  # a link may work only once
+        if sample and not old.working and NO_RESPONSE in old.statuses.values():  # every new version would pass
+            raise OperationFailed("the old version does not respond in the copy, so no page can be compared")
         counts = f"{len(old.working)} of {len(old.statuses)} pages in the copy ({len(sample)} from recent visits)"
         copy.run.print(NOTE if old.working else WARNING, f"The old version serves {counts}.")
         for page in [each for each in old.statuses if each not in old.working][:_REPORTED_MAX]:
