@@ -118,6 +118,8 @@ class Visitors:
         visits = [each for each in self.visits() if each.step == step]
         longest, failed = max(each.seconds for each in visits), sum(bool(each.problem) for each in visits)
         print(f"{step}: {len(visits)} requests, {failed} failed, longest wait {longest:.1f} s", flush=True)
+        if first := next((each for each in visits if each.problem), None):
+            print(f"  request {first.number} failed first, after {first.seconds:.1f} s: {first.problem}", flush=True)
 
     def visits(self) -> list[Visit]:
         """Wait for the requests that were sent so far, and return them."""

@@ -10,7 +10,7 @@ _IS_COPY = "search shop.svc." not in Path("/etc/resolv.conf").read_text()
 
 
 def call_service():
-    socket.create_connection((_HOST, int(os.environ["SERVICE_PORT"])), timeout=0.5).close()
+    socket.create_connection((_HOST, int(os.environ["SERVICE_PORT"])), timeout=0.5 if _IS_COPY else 20).close()
 
 
 def send_packets_from_copy():
