@@ -102,6 +102,8 @@ def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
             if archive.get("epoch") and (ranges := archive.get("ranges")):
                 end = format_time(archive["lateSince"]) if "lateSince" in archive else "now"
                 described[claim] = f"{format_time(ranges[0][0])} to {end}{', with gaps' if ranges[1:] else ''}"
+            elif archive.get("epoch"):
+                described[claim] = "known after the next backup"
     return described
 
 

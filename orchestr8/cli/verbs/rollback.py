@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from orchestr8.api.operation import REWIND_POINT_PREFIX
+from orchestr8.cli import revision_picker
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.rewind import print_timeline, rewind
@@ -62,6 +63,9 @@ def rollback(
         return
     interactive = not with_data and point is None
     has_timeline = bool(app) and interactive and not to_revision and print_timeline(cluster, app)
+    if has_timeline and not (options["dry_run"] or revision_picker.has_terminal()):
+        hint = "choose a time with --at, or a release from `rollout history` with --to-revision"
+        raise Failure("nothing was changed because no time or revision was specified", hint, 2)
     options |= {"to_revision": to_revision or 0, "interactive": interactive, "with_data": with_data}
     try:
         undo_rollouts(cluster, what, SelectionOptions(), **options)

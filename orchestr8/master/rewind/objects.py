@@ -15,6 +15,7 @@ from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.history.bodies import creation_body, update_body
 from orchestr8.master.rewind.past import label_of
+from orchestr8.master.rewind.stopping import resumed
 from orchestr8.store.command import Key
 
 
@@ -27,7 +28,7 @@ class ObjectChange(NamedTuple):
 
     def describe(self) -> str:
         if self.live and self.body:
-            return f"{label_of(self.key)}: {diff.summary(self.live, self.body)}"
+            return f"{label_of(self.key)}: {diff.summary(resumed(self.live), self.body) or 'starts again'}"
         return f"{label_of(self.key)} is {'deleted' if self.live else 'created again'}"
 
     async def send(self, api: RequesterApi, *, dry_run: bool = False) -> None:

@@ -81,9 +81,15 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
 
 
 def take_periodic(disk: VolumeDisk, volume: str) -> None:
-    """Take a snapshot if the files have changed since the last periodic one, and thin out the earlier ones."""
-    periodic = [each for each in list_snapshots(disk.generation) if each.is_periodic]
-    if is_low_on_space(disk.mount_point) or (periodic and not _has_changed_since(disk, periodic[-1].id)):
+    """Take a snapshot if the files have changed since the last periodic one, and thin out the earlier ones.
+
+    A rollback to that snapshot is a change too, or a rewind would choose the later one with the replaced data.
+    """
+    existing = list_snapshots(disk.generation)
+    periodic = [each for each in existing if each.is_periodic]
+    if is_low_on_space(disk.mount_point):
+        return
+    if periodic and not any(_has_changed_since(disk, each) for each in {periodic[-1].id, existing[-1].id}):
         return
     request = SnapshotRequest(volume=volume, id=f"{PERIODIC_PREFIX}{uuid.uuid4().hex[:12]}", automatic=True)
     periodic.append(create_snapshot(disk, request))

@@ -267,6 +267,18 @@ async def test_a_copy_that_is_not_mounted_refuses_every_operation(volumes: Linux
             await operation()
 
 
+async def test_rollback_to_the_last_periodic_snapshot_is_a_change(volumes: LinuxVolumes) -> None:
+    files, disks = await create(volumes), volumes.disks
+    await disks.take_periodic("pv")
+    (periodic,) = await snapshot_ids(volumes)
+    (files / "row").write_text("discarded")
+    await disks.create_snapshot(SnapshotRequest(volume="pv", id="undo", automatic=True))
+    await disks.roll_back(SnapshotReference(volume="pv", id=periodic))
+    await disks.take_periodic("pv")
+    await disks.roll_back(SnapshotReference(volume="pv", id=(await snapshot_ids(volumes))[-1]))
+    assert await row(volumes) == "first"
+
+
 async def test_periodic_snapshots_follow_changes_and_give_way_first(volumes: LinuxVolumes) -> None:
     async def count_after_tick() -> int:
         await disks.take_periodic("pv")
