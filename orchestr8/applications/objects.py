@@ -35,6 +35,7 @@ VOLUME_NAME = "data"
 DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
 HOSTS_MAX = 50
+REHEARSE, REHEARSE_PATHS = "orchestr8.io/rehearse", "orchestr8.io/rehearse-paths"
 REHEARSED_PATHS_MAX = 50
 PAGE_PATH = re.compile(r"/[!-~]{0,499}")
 STARTUP_SECONDS = 600

@@ -4,9 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from orchestr8.applications.objects import REHEARSED_PATHS_MAX, DeployOptions, Document, annotations_of, set_annotation
-
-REHEARSE, REHEARSE_PATHS = "orchestr8.io/rehearse", "orchestr8.io/rehearse-paths"
+from orchestr8.applications.objects import (
+    REHEARSE,
+    REHEARSE_PATHS,
+    REHEARSED_PATHS_MAX,
+    DeployOptions,
+    Document,
+    annotations_of,
+    set_annotation,
+)
 
 
 def recorded_rehearsal(workloads: Iterable[Document]) -> tuple[bool, tuple[str, ...]]:

@@ -8,9 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.applications.objects import PORT_NAME, Document, annotations_of, main_container, set_annotation
+from orchestr8.applications.objects import (
+    PORT_NAME,
+    REHEARSE,
+    REHEARSE_PATHS,
+    Document,
+    annotations_of,
+    main_container,
+    set_annotation,
+)
 from orchestr8.applications.origin import DEPLOYED_FROM
-from orchestr8.applications.rehearsal_options import REHEARSE, REHEARSE_PATHS
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 

@@ -44,7 +44,7 @@ def authenticate(
     header = request.headers.get("authorization", "")
     if "origin" in request.headers:
         _check_origin(request)
-    if is_git_webhook(request):
+    if is_git_webhook(request) and request.certificate is None:
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     if header:
         scheme, _, token = header.partition(" ")
@@ -70,7 +70,7 @@ def authenticate(
 
 
 def is_git_webhook(request: Request) -> bool:
-    """A git webhook has its token in the URL. Other credentials, such as Gitea's Authorization header, are ignored."""
+    """A git webhook has its token in the URL. An Authorization header, which Gitea may add, is ignored."""
     return request.path.startswith(WAKE_PATH)
 
 

@@ -62,3 +62,7 @@ def application(site: Site, image: str) -> dict[str, Any]:
     if site.has_volume:
         spec["volumes"] = [{"path": "/data", "size": "64Mi", "storageClass": "disk"}]
     return {"apiVersion": "ops.orchestr8.io/v1", "kind": "Application", "metadata": {"name": site.app}, "spec": spec}
+
+
+def deploy(owner, app, flaw="", migration=""):
+    return f"deploy --image {owner.images.publish(owner.images.new_version(app, flaw, migration))} --name {app}"

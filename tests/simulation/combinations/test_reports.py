@@ -23,12 +23,9 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.storage.access.lock_steps import put_step
 from orchestr8.problems import by_id
 from orchestr8.store.command import Key
+from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.owner import Discard
 from tests.support.problems.advice import fixes
-
-
-def deploy(owner, app, flaw="", migration=""):
-    return f"deploy --image {owner.images.publish(owner.images.new_version(app, flaw, migration))} --name {app}"
 
 
 async def outages(owner):

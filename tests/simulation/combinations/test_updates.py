@@ -7,10 +7,10 @@ import trio
 
 from orchestr8.api.operation import WATCH
 from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.programs import BUG, OK
-from tests.simulation.combinations.test_reports import deploy
-from tests.simulation.procedures.test_updates import finish_update, images, move
+from tests.simulation.procedures.tags import finish_update, images, move
 from tests.support.problems.advice import fixes
 
 

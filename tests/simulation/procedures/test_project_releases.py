@@ -10,24 +10,7 @@ import pytest
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.applications.databases.engines import ENGINES
 from tests.simulation.procedures.harness import simulated_cluster
-
-CRASH = "echo no such table; exit 3"
-VOLUMES = {"data": {"external": True}}
-CLAIM = {
-    "apiVersion": "v1",
-    "kind": "PersistentVolumeClaim",
-    "metadata": {"name": "data"},
-    "spec": {
-        "accessModes": ["ReadWriteOnce"],
-        "storageClassName": "disk",
-        "resources": {"requests": {"storage": "1Gi"}},
-    },
-}
-
-
-def deploy(directory, services, **rest):
-    (directory / "compose.yaml").write_text(json.dumps({"services": services, **rest}))
-    return f"deploy {directory} --name shop -n default"
+from tests.simulation.procedures.projects import CLAIM, CRASH, VOLUMES, deploy
 
 
 def service(cluster, version, *script, **keys):

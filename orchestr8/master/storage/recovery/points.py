@@ -9,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from orchestr8.applications.databases.objects import postgres_version_of
 from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, WalReplay, WalUpload, segment_of
 from orchestr8.errors import Conflict, NotFound
 
@@ -28,7 +29,8 @@ class RecoveryPoint(msgspec.Struct, frozen=True, rename="camel"):
         if self.backup.replay is not None:
             return f"the archived WAL is replayed on backup {self.backup.id}"
         kind = "snapshot" if self.backup.snapshot_of else "backup"
-        return f"no WAL is archived for that time, so the nearest earlier {kind} is used"
+        cause = "no WAL is archived for that time, so " if postgres_version_of(self.claim) else ""
+        return f"{cause}the nearest earlier {kind} is used"
 
 
 class ClaimArchive:

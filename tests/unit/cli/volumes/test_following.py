@@ -30,7 +30,7 @@ def restore():
 
         api = SimpleNamespace(stream=stream, next_server=lambda: None, server="m1")
         clock = SimpleNamespace(sleep=lambda seconds: None)
-        return run_with_progress(SimpleNamespace(api=api, clock=clock), "/restore", {}, "restored")
+        return run_with_progress(SimpleNamespace(api=api, clock=clock, namespace="shop"), "/restore", {}, "restored")
 
     run.requests = []
     return run

@@ -35,7 +35,7 @@ def test_deleted_terminating_and_rescued_claims_give_different_digests():
 
 
 async def test_an_upload_that_hangs_ends_when_its_target_is_removed(nursery, monkeypatch, autojump_clock):
-    async def hang(keeper, is_outdated):
+    async def hang(keeper, clock, is_outdated):
         async with upload:
             store.view = filled().view
             await trio.sleep_forever()
