@@ -40,6 +40,13 @@ def restored_visits(printed: str) -> int:
     return int(re.findall(r"^ +(\d+)\n\(1 row\)$", printed, re.MULTILINE)[-1])
 
 
+def visit_and_archive(shop: Shop, host: Machine) -> int:
+    """Return the count after a visit that only the WAL has. Listing the backups uploads it."""
+    visits = count(shop.visit(host))
+    assert "Any second from" in host.type("orchestr8 database list-backups db")
+    return visits
+
+
 def built_image_nodes(host: Machine) -> list[str]:
     return [row.split()[2] for row in host.type("orchestr8 image list").splitlines() if row.startswith("localhost/")]
 
@@ -57,13 +64,15 @@ def test_commands_of_the_tutorial(printed: str) -> None:
 
 def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> None:
     host, commands = shop.hosts["m1"], shop.recovery_commands("master init")
-    host.type("orchestr8 volume backup db-postgres18")  # the restore's check of the site has counted as a visit
+    host.type("orchestr8 volume backup db-postgres18")
+    visits = visit_and_archive(shop, host)
+    assert visits == restored_visits(printed) + 1
     shop.wait_for_backups(host)
     shop.wipe("m1")
     assert "serving https://shop.example.org" in shop.run(host, commands)
-    assert shop.visit(host) == f"Welcome, visitor {restored_visits(printed) + 1}"
+    assert shop.visit(host) == f"Welcome, visitor {visits + 1}"
     assert "already restored" in shop.run(host, commands)
-    assert count(shop.visit(host)) == restored_visits(printed) + 2, "repeating the command kept the newer data"
+    assert count(shop.visit(host)) == visits + 2, "repeating the command kept the newer data"
     host.wait_for("the images of both revisions are back", lambda: built_image_nodes(host) == ["1/1", "1/1"])
     images = json.loads(host.type("orchestr8 image list -o json"))["items"]
     built = [each for each in images if each["spec"]["names"][0].startswith("localhost/")]
@@ -77,12 +86,12 @@ def test_three_wiped_hosts_serve_the_same_page_again(shop: Shop, printed: str) -
     first.type("./orchestr8 cluster create --masters m1,m2,old --workers m1,old")
     first.type("orchestr8 volume move db-postgres18 --to old --stop-pods")
     first.type("orchestr8 rollout status deploy/db; orchestr8 volume backup db-postgres18")
-    page = shop.visit(first)
+    visits = visit_and_archive(shop, first)
     shop.wait_for_backups(shop.hosts[wait_for_leader(first)])
     shop.hosts["old"].power_off()
     shop.wipe("m1", "m2")
     assert "serving https://shop.example.org" in shop.run(first, shop.recovery_commands("cluster create"))
-    assert shop.visit(shop.hosts["m2"]) == page
+    assert shop.visit(shop.hosts["m2"]) == f"Welcome, visitor {visits + 1}"
     first.wait_for("only the new hosts are members", lambda: members(first) == ("m1 m2 m3", "m1 m2 m3"))
     first.wait_for("nothing fails", lambda: all(each["severity"] != "failure" for each in status(first)["problems"]))
     assert "were kept" in first.type("orchestr8 backup target remove")
