@@ -52,7 +52,7 @@ export default async function (page) {
     section(
       "Add an image without a registry",
       h("p", "Build and deploy a directory, or copy an archive from podman save to every node:"),
-      command("orchestr8 deploy DIR"),
+      command("orchestr8 deploy ."),
       command("orchestr8 image load image.tar"),
     ),
   ];

@@ -20,6 +20,7 @@ EXCEPTIONS = {
     ("compose/container.py", "compose"): "the conversion does not know the namespace",
     ("compose/from_docker/plan.py", "compose"): "the conversion does not know the namespace",
     ("manifests/manifest_text.py", "compose"): "a new project gets its own namespace",
+    ("dashboard/pages/images.js", "deploy"): "a new application has no namespace yet",
 }
 
 
