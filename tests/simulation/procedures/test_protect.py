@@ -83,6 +83,7 @@ async def test_cancelled_conversion_starts_the_pod_again(start_cluster, autojump
         assert not is_converted(cluster, claim) and cluster.storage.lines(claim) == cluster.storage.writes
 
 
+@pytest.mark.slow
 async def test_conversion_finishes_whichever_step_kills_the_leader(start_cluster, autojump_clock):
     async with start_cluster() as cluster:
         for step in cluster.every_step():
