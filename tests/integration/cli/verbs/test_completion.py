@@ -53,7 +53,7 @@ def environment(cli, api, monkeypatch):
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
-        ("rol", {"rollout"}),
+        ("rol", {"rollback", "rollout"}),
         ("rollout hi", {"history"}),
         ("get --show-l", {"--show-labels"}),
         ("get deploy", {"deployments"}),
