@@ -5,7 +5,7 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
 store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery, rehearsal. The part `year` runs only
-when it is named, and takes another hour.
+when it is named, and takes over an hour.
 """
 
 from __future__ import annotations
