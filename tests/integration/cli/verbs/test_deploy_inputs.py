@@ -37,7 +37,7 @@ def test_dotenv_file_is_read_as_in_compose_and_the_literal_reader_says_so(
 ) -> None:
     (file := tmp_path / ".env").write_bytes(text.encode())
     literal = cli(f"create secret generic other --from-env-file {file} --dry-run")
-    assert literal.exit_code == exit_code and "deploy --env-file" in literal.output
+    assert literal.exit_code == exit_code and "the --env-file option of `deploy`" in literal.output
     cli.ok(f"set secret app OLD- --env-file {file}")
     data = json.loads(cli.ok("get secret app -o json"))["data"]
     assert {key: base64.b64decode(each).decode() for key, each in data.items()} == {"KEPT": "1", "A": value}
