@@ -215,7 +215,7 @@ async def test_restic_dies_with_the_worker(tmp_path: Path) -> None:
     async with listener:
         worker = await trio.lowlevel.open_process([sys.executable, "-c", _BACK_UP, str(tmp_path), address], cwd=ROOT)
         try:
-            await until(lambda: len(restic_pids(tmp_path)) == 2)
+            await until(lambda: len(restic_pids(tmp_path)) == 1)  # a backup first lists the snapshots
         finally:
             worker.kill()
             await worker.wait()
