@@ -47,7 +47,8 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
         cluster.kubectl("annotate", "--overwrite", "pv", stored["metadata"]["name"], f"{BACKUP_STATUS}={aged}")
 
     def restic_pids() -> set[str]:
-        return set(cluster.lab[node].run(["pgrep", "-f", "restic.* (backup|forget|prune)"], check=False).stdout.split())
+        pattern = "restic.* (snapshots|backup|forget|prune)"  # a backup first lists the snapshots
+        return set(cluster.lab[node].run(["pgrep", "-f", pattern], check=False).stdout.split())
 
     space.create(claim("data"), user("db", "data"))
     runs(space, "db")
