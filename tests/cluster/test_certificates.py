@@ -216,7 +216,7 @@ def test_revoked_and_shut_out_node_can_rejoin(own: Cluster) -> None:
     until("w2 is rejected", log.read_text, holds=lambda text: "may not use node.register" in text)
     until("w2 is not ready", lambda: own.api.get(f"{NODES}/w2"), holds=lambda node: not is_ready(node), seconds=90)
     output = as_root(own, "m2", "cert", "rotate-ca", "--overlap", "0", "--shut-out", "w2").stdout
-    assert "the old CA was dropped" in output and "join --force`:\n  w2\n" in output
+    assert "the old CA was dropped" in output and "join ADDRESS TOKEN --force`:\n  w2\n" in output
     own.kubeconfig = own.lab.directory / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
     own.kill("w2", "worker")  # its log repeats a message only ten times a minute
