@@ -53,7 +53,8 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
-    return (problem for problem, _ in failed_releases(view))
+    if any(operations_in(view)):
+        yield from (problem for problem, _ in failed_releases(view))
 
 
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
