@@ -14,6 +14,7 @@ from collections import Counter
 from orchestr8 import logs
 from tests.simulation import parallel
 from tests.simulation.levels import LEVELS, SHARES
+from tests.simulation.results import Found
 
 
 def main() -> int:
@@ -53,7 +54,7 @@ def many(level: str, seeds: range, processes: int) -> int:
     Print each failure with its replay command as it is found, followed by progress and throughput.
     """
     started = output = time.monotonic()
-    total = parallel.Found()
+    total = Found()
     for findings in parallel.run_many(level, seeds, processes):
         total.add(findings)
         for seed, what in findings.failed.items():

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import gc
 import itertools
+import os
+import select
 import weakref
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
@@ -40,7 +42,7 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
     factories = trio_run.CancelStatus.__init__.__globals__
     sets = {name: factories[name] for name in ("__attr_factory__tasks", "__attr_factory__children")}
     factories.update(dict.fromkeys(sets, _InOrder))
-    trio_run._r.seed(seed)
+    seed_scheduler(seed)
     gc.collect()
     gc.disable()
     try:
@@ -50,6 +52,22 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
         gc.enable()
         factories.update(sets)
         del trio_run.id  # type: ignore[attr-defined]
+
+
+def seed_scheduler(seed: int) -> None:
+    trio_run._r.seed(seed)
+
+
+def fork() -> int:
+    """Like ``os.fork``, but the child gets its own epoll object, so that its run can end without affecting ours."""
+    if pid := os.fork():
+        return pid
+    manager = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager
+    manager._epoll = select.epoll()
+    manager._epoll.register(manager._force_wakeup_fd, select.EPOLLIN)
+    for descriptor, waiters in manager._registered.items():
+        manager._epoll.register(descriptor, waiters.current_flags | select.EPOLLONESHOT)
+    return 0
 
 
 def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:

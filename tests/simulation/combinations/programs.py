@@ -108,7 +108,7 @@ class Programs:
     def __init__(self, world: World, find_version: Callable[[str], Version | None], copy_seconds: float) -> None:
         self.other: dict[str, _Main] = {}
         self.on_broken_migration: Callable[[Program], None] = lambda program: None
-        self._world, self._find_version, self._copy_seconds = world, find_version, copy_seconds
+        self._world, self._find_version, self.copy_seconds = world, find_version, copy_seconds
         self._listeners: list[Program] = []
         for worker in world.workers.values():
             worker.runtime.replace_process = partial(self._replace_process, worker)
@@ -250,7 +250,7 @@ class Programs:
             script.replace(each for each in script.read() if each != "closed")
             await trio.sleep(1)  # it reloads the server, and checks the result
         elif script.spec.name in ("old", "copy"):
-            with trio.move_on_after(self._copy_seconds if script.spec.name == "copy" else float("inf")):
+            with trio.move_on_after(self.copy_seconds if script.spec.name == "copy" else float("inf")):
                 await script.terminated.wait()
                 return 1
             script.replace([_version_line(script), *script.read("/old")[1:], "closed"])

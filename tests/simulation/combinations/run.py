@@ -10,7 +10,7 @@ import zlib
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 
@@ -25,7 +25,7 @@ from tests.simulation.combinations import checks, descriptions, rehearsals  # no
 from tests.simulation.combinations.actions import ACTIONS, APPS
 from tests.simulation.combinations.owner import NAMESPACE, Finding, Owner
 from tests.simulation.combinations.programs import DATABASE, WRONG_SCHEMA
-from tests.simulation.combinations.scenario import Scenario, Step
+from tests.simulation.combinations.scenario import Scenario, Setup, Step
 from tests.simulation.combinations.sites import Site
 from tests.simulation.procedures.harness import SimulatedCluster, simulated_cluster
 from tests.simulation.story import Story, Violation
@@ -34,6 +34,10 @@ _CRASH_SHARE, _PROJECT_SHARE = 0.25, 0.35
 _MIGRATIONS = (descriptions.COMMAND, descriptions.JOB)
 _COMMANDS_SECONDS = 480  # for all commands to return after the last one has started
 _BOOT_SECONDS = 10
+_SEEDS_SHARING_SETUPS = 1000
+
+# Receives the directory of a cluster that has just been set up, and returns the scenario to perform on it.
+Chooser = Callable[[Path], Scenario]
 
 
 @dataclass
@@ -70,7 +74,9 @@ def generate(seed: int) -> Scenario:
         wait, unit = random.choice(waits) if steps else (0, "s")
         steps.append(Step(wait, unit, name, tuple(map(random.choice, ACTIONS[name].choices))))
     projects = tuple((app, random.choice(_MIGRATIONS)) for app in APPS if random.random() < _PROJECT_SHARE)
-    return Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects)
+    scenario = Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects)
+    shared = replace(scenario.setup, seed=seed // _SEEDS_SHARING_SETUPS)
+    return replace(scenario, setup_seed=Random(repr(shared)).randrange(1, 10**6))
 
 
 def simulate(seed: int) -> Outcome:
@@ -78,18 +84,20 @@ def simulate(seed: int) -> Outcome:
     return check(generate(seed))
 
 
-def check(scenario: Scenario) -> Outcome:
+def check(scenario: Scenario, choose: Chooser | None = None) -> Outcome:
     """Run a scenario until its first finding, and raise that as a Violation."""
-    outcome = run(scenario, stops_at=lambda finding: True)
+    outcome = run(scenario, stops_at=lambda finding: True, choose=choose)
     if outcome.findings:
         raise Violation(f"\n{outcome.story.text(last=40)}\n{outcome.describe()}")
     return outcome
 
 
-def run(scenario: Scenario, stops_at: Callable[[Finding], bool] = lambda finding: False) -> Outcome:
+def run(
+    scenario: Scenario, stops_at: Callable[[Finding], bool] = lambda finding: False, choose: Chooser | None = None
+) -> Outcome:
     with tempfile.TemporaryDirectory() as home, pytest.MonkeyPatch.context() as monkeypatch:
         steady.inline_threads(monkeypatch)
-        return steady.run(functools.partial(_life, scenario, Path(home), stops_at), scenario.seed)
+        return steady.run(functools.partial(_life, scenario, Path(home), stops_at, choose), scenario.setup.seed)
 
 
 @asynccontextmanager
@@ -103,20 +111,19 @@ async def owned_cluster(scenario: Scenario, home: Path, masters: int) -> AsyncIt
             control = functools.partial(_reboot_on_request, owners[0], worker)
             worker.host_services.append(RpcService(HOST_CONTROL.answered_by(control)))
 
-    async with simulated_cluster(home, scenario.seed, masters, prepare):
+    async with simulated_cluster(home, scenario.setup.seed, masters, prepare):
         yield owners[0]
 
 
-async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bool]) -> Outcome:
-    names = {each.action for each in scenario.steps}
-    masters = 3 if "kill-leader" in names else 1  # one costs half as much
-    async with owned_cluster(scenario, home, masters) as owner:
-        await _set_up(
-            owner,
-            scenario,
-            follows_branch="push" in names,
-            has_backups=bool(names & {"back-up", "schedule-backups", "restore"}),
-        )
+async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bool], choose: Chooser | None) -> Outcome:
+    async with owned_cluster(scenario, home, scenario.setup.masters) as owner:
+        await _set_up(owner, scenario.setup)
+        scenario = choose(home) if choose else scenario
+        if scenario.setup_seed:
+            owner.world.random.seed(scenario.seed)
+            steady.seed_scheduler(scenario.seed)
+        owner.programs.copy_seconds = scenario.copy_seconds
+        owner.cluster.storage.slow_down(scenario.copy_seconds)
         with trio.CancelScope() as scope, owner.excusing(functools.partial(_is_own_schema_mistake, owner)):
             owner.on_finding = lambda finding: scope.cancel() if stops_at(finding) else None
             if await _perform(owner, scenario):
@@ -128,15 +135,15 @@ def _is_own_schema_mistake(owner: Owner, site: Site, outcome: str) -> bool:
     return outcome == WRONG_SCHEMA and owner.has_risked_schema
 
 
-async def _set_up(owner: Owner, scenario: Scenario, *, follows_branch: bool, has_backups: bool) -> None:
+async def _set_up(owner: Owner, setup: Setup) -> None:
     """Create the database, a shop with a volume, and a wiki without one."""
     cluster, images = owner.cluster, owner.images
     await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
-    projects = dict(scenario.projects)
+    projects = dict(setup.projects)
     sites = [Site(app, NAMESPACE, has_volume=app == "shop", project=projects.get(app, "")) for app in APPS]
     for site in sites:
         version = images.new_version(site.app)
-        if follows_branch and site.app == "shop":
+        if setup.follows_branch and site.app == "shop":
             url = images.commit(version, descriptions.source_files(site, version))
             line = f"deploy {url} --every 10s -n {NAMESPACE}"
         else:
@@ -150,11 +157,10 @@ async def _set_up(owner: Owner, scenario: Scenario, *, follows_branch: bool, has
     for site in sites:
         owner.add_site(site)
     await trio.sleep(2)
-    if has_backups:
+    if setup.has_backups:
         await cluster.set_backup_target()
         for store in sites[0].stores:
             await cluster.run(f"volume backup {owner.claim(store)}")
-    cluster.storage.slow_down(scenario.copy_seconds)
 
 
 async def _perform(owner: Owner, scenario: Scenario) -> bool:

@@ -23,19 +23,33 @@ class Step:
 
 
 @dataclass(frozen=True)
+class Setup:
+    """Everything that determines the cluster before the first step."""
+
+    seed: int
+    projects: tuple[tuple[str, str], ...]
+    masters: int
+    follows_branch: bool
+    has_backups: bool
+
+
+@dataclass(frozen=True)
 class Scenario:
     """``seed`` determines latencies, names and the order of tasks. Every copy of a volume takes ``copy_seconds``.
 
-    ``projects`` pairs the sites that are Compose projects with the way in which they migrate.
+    ``projects`` pairs the sites that are Compose projects with the way in which they migrate. If there is a
+    ``setup_seed``, it applies until the sites are deployed, so that several scenarios can share that work.
     """
 
     seed: int
     copy_seconds: int
     steps: tuple[Step, ...]
     projects: tuple[tuple[str, str], ...] = ()
+    setup_seed: int = 0
 
     def __str__(self) -> str:
-        head = " ".join((f"seed={self.seed} copy={self.copy_seconds}", *map("=".join, self.projects)))
+        setup = f" setup={self.setup_seed}" if self.setup_seed else ""
+        head = " ".join((f"seed={self.seed}{setup} copy={self.copy_seconds}", *map("=".join, self.projects)))
         return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
@@ -43,4 +57,18 @@ class Scenario:
         head, *rest = (part.split() for part in text.split(";"))
         settings = dict(word.split("=") for word in head)
         steps = (Step(int(wait[:-1]), wait[-1], action, tuple(arguments)) for wait, action, *arguments in rest)
-        return cls(int(settings.pop("seed")), int(settings.pop("copy")), tuple(steps), tuple(settings.items()))
+        setup_seed = int(settings.pop("setup", 0))
+        return cls(
+            int(settings.pop("seed")), int(settings.pop("copy")), tuple(steps), tuple(settings.items()), setup_seed
+        )
+
+    @property
+    def setup(self) -> Setup:
+        names = {each.action for each in self.steps}
+        return Setup(
+            self.setup_seed or self.seed,
+            self.projects,
+            masters=3 if "kill-leader" in names else 1,  # one costs half as much
+            follows_branch="push" in names,
+            has_backups=bool(names & {"back-up", "schedule-backups", "restore"}),
+        )

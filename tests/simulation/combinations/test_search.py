@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import subprocess
 import sys
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 import trio
 
 from tests.simulation.combinations import sites
 from tests.simulation.combinations.actions import ACTIONS, Action
+from tests.simulation.combinations.batches import run_batch
 from tests.simulation.combinations.run import generate, run
 from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.combinations.shrink import shrink
+from tests.simulation.results import Found
 
 
 def test_checks_notice_damage(monkeypatch):
@@ -42,6 +46,17 @@ def test_printed_scenario_repeats_the_run_in_another_process():
     command = [sys.executable, "-m", "tests.simulation.combinations", str(scenario)]
     printed = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
     assert run(scenario).story.text() in printed.stdout, printed.stderr
+
+
+def test_scenarios_that_share_a_setup_run_as_they_would_alone():
+    steps = ("seed=1 setup=7 copy=6; 0s edit wiki", "seed=2 setup=7 copy=2; 0s edit shop")
+    scenarios, alone = [Scenario.parse(each) for each in steps], Found()
+    for each in scenarios:
+        alone.add(Found.of(each.seed, run(each)))
+    with ProcessPoolExecutor(
+        1, multiprocessing.get_context("spawn")
+    ) as pool:  # forking needs a process without threads
+        assert pool.submit(run_batch, scenarios).result() == alone
 
 
 def test_seeds_use_every_action_and_survive_their_text_form():
