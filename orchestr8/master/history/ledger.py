@@ -45,7 +45,7 @@ class Ledger:
 
     A namespace that occupies half of a full ledger evicts its own entries, so that it cannot evict all others.
     A rewind needs the versions that had *settled*, by lasting five minutes. Their entries go last, so a flood of
-    changes evicts its own.
+    changes evicts its own. Among them, the large and short-lived go first, so a slow flood does too.
     """
 
     def __init__(self, bounds: Bounds) -> None:
@@ -57,7 +57,8 @@ class Ledger:
         self._by_owner = RevisionIndex()  # the values are the hashes of the entries' keys
         self._by_namespace: dict[str, array[int]] = {}
         self._bytes_by_namespace: Counter[str] = Counter()
-        self._settled: set[int] = set()
+        self._settled: dict[int, float] = {}  # the lifetime of the replaced version, for each byte of the entry
+        self._evicted_until = dt.datetime.fromtimestamp(0, dt.UTC)
 
     def __iter__(self) -> Iterator[HistoryEntry]:
         return self.between(-1, MAX_REVISION)
@@ -71,7 +72,8 @@ class Ledger:
     @property
     def complete_since(self) -> dt.datetime:
         """Return the time since which a full ledger has evicted nothing for lack of space."""
-        return max(self._entries[self._next_to_evict(each, _FULL_SHARE / 2)].time for each in self._by_namespace)
+        pending = (self._entries[self._next_to_evict(each, _FULL_SHARE / 2)].time for each in self._by_namespace)
+        return max(self._evicted_until, *pending)
 
     def between(self, after: int, until: int, *, newest_first: bool = False) -> Iterator[HistoryEntry]:
         """Return the entries in a range. Later changes do not affect the iterator."""
@@ -114,18 +116,17 @@ class Ledger:
         self._bytes_by_namespace[namespace] += size_bytes
         self._count += 1
         self.size_bytes += size_bytes
-        if (
-            entry.before
-            and entry.key.kind in MEMBER_KINDS
-            and entry.unix_millis - entry.previous_millis >= _SETTLED_MILLIS
-        ):
-            self._settled.add(revision)
+        lifetime_millis = min(entry.unix_millis - entry.previous_millis, 1000 * limits.REWIND_SECONDS)
+        if entry.before and entry.key.kind in MEMBER_KINDS and lifetime_millis >= _SETTLED_MILLIS:
+            self._settled[revision] = lifetime_millis / size_bytes
         sizes = self._by_key.values(key_hash)
         while len(sizes) > bounds.entries_per_object or sum(sizes) > bounds.bytes_per_object:
             self._remove(self._least_needed(self._by_key.revisions(key_hash)))
             sizes = self._by_key.values(key_hash)
         while self._count > bounds.entries or self.size_bytes > bounds.size_bytes:
-            self._remove(self._next_to_evict(namespace, 0.5))
+            if (evicted := self._next_to_evict(namespace, 0.5)) in self._settled:
+                self._evicted_until = max(self._evicted_until, self._entries[evicted].time)
+            self._remove(evicted)
 
     def merge(self, entries: Iterable[HistoryEntry]) -> None:
         """Add entries of any age. Existing entries are left unchanged."""
@@ -152,9 +153,13 @@ class Ledger:
         return self._least_needed(self._by_namespace[self._bytes_by_namespace.most_common(1)[0][0]])
 
     def _least_needed(self, revisions: Sequence[int]) -> int:
-        """Return the oldest revision that ends no settled version. The newest one stays, for `revert`."""
+        """Prefer the oldest revision that ends no settled version. The newest ones stay, for `revert`."""
         candidates = revisions[: min(len(revisions) - 1, _SPARED_MAX)]
-        return next((each for each in candidates if each not in self._settled), revisions[0])
+        for each in candidates:
+            if each not in self._settled:
+                return each
+        older = candidates[: len(revisions) - len(revisions) // 10]
+        return min(older, key=self._settled.__getitem__, default=revisions[0])
 
     def _remove(self, revision: int) -> None:
         entry = self._entries.pop(revision)
@@ -162,7 +167,7 @@ class Ledger:
         self._by_key.remove(hash(entry.key), revision)
         if entry.owner is not None:
             self._by_owner.remove(hash(entry.owner), revision)
-        self._settled.discard(revision)
+        self._settled.pop(revision, None)
         self._count -= 1
         self.size_bytes -= size_bytes
         self._bytes_by_namespace[namespace] -= size_bytes

@@ -92,3 +92,20 @@ def test_entries_need_much_less_memory_than_their_objects():
     finally:
         tracemalloc.stop()
     assert used_bytes < ledger.size_bytes / 3
+
+
+@pytest.mark.parametrize(("objects", "size"), [(1, 10), (1, 500_000), (100, 500_000)])
+def test_slow_flood_keeps_the_version_from_before_it(objects, size):
+    ledger, start = Ledger(REVISION_BOUNDS), 10**12
+
+    def change(revision, millis, name, before):
+        key = Key("ConfigMap", "shop", str(name))
+        ledger.add(ledger.linked(HistoryEntry(revision, start + millis, key, "Updated", "editor", before=before)))
+
+    for name in range(objects):
+        change(name, -86_400_000, name, b"")
+    change(1_000, 0, 0, b"wanted")
+    for step in range(1, 150):
+        change(1_000 + step, step * 301_000, step % objects, bytes(size))
+    kept = [each.before for each in ledger if each.before]
+    assert len(kept) < 150 and kept[0] == b"wanted"
