@@ -8,6 +8,7 @@ import msgspec
 
 from orchestr8.api.images.builds import DETAILS, ImageDetails
 from orchestr8.api.images.inspection import ImageReport
+from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, WORK_FAILED
 from orchestr8.applications import images
 from orchestr8.applications.facts import ApplicationFacts, ImageFacts
 from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document
@@ -76,4 +77,5 @@ async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Do
         hint = (
             "for a registry without TLS, set `insecure` under spec.registries: orchestr8 edit clustersettings cluster"
         )
-    raise OperationFailed(f"cannot get the image {app.image}: {errors[0]}", hint)
+    reason = REHEARSAL_IMPOSSIBLE if session.request.images else WORK_FAILED  # an update is then tried again
+    raise OperationFailed(f"cannot get the image {app.image}: {errors[0]}", hint, reason)

@@ -92,3 +92,18 @@ async def test_a_digest_is_tried_again_if_its_rehearsal_had_no_room(tmp_path, au
         await cluster.run("uncordon w1 w2")
         await finish_update(cluster, 2)
         assert images(cluster, "shop") == [second]
+
+
+@pytest.mark.slow
+async def test_a_digest_is_tried_again_if_its_pull_failed(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        move(cluster, 1)
+        await cluster.run(f"deploy --image {TAG} --every 1m")
+        with monkeypatch.context() as outage:
+            for worker in cluster.world.workers.values():
+                outage.setattr(worker.runtime.images, "registry", set())
+            second = move(cluster, 2)
+            assert "cannot get the image" in (await cluster.problem("UpdateFailed"))["cause"]
+        await finish_update(cluster, 2)
+        assert images(cluster, "shop") == [second]
