@@ -19,7 +19,9 @@ from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
 from tests.cluster.data.databases import Databases
-from tests.cluster.lab import Lab, registry
+from tests.cluster.lab import Lab, images, registry
+from tests.cluster.lab.inside import entered
+from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import volume_of
 from tests.support.backup.servers import RESTIC, Garage
@@ -27,6 +29,8 @@ from tests.support.backup.servers import RESTIC, Garage
 _VERSION, _RATIO_MAX, _SECONDS = database_images.NEW_POSTGRES, 2.0, 1_200
 _CLAIM = f"db-postgres{_VERSION}"
 _ROWS_PER_MIB = 896  # a page holds seven
+# As process 1, httpd would ignore SIGTERM, and the benchmark would measure its grace period.
+_SERVER = "trap 'exit 0' TERM; httpd -f -p 8080 & wait"
 _FILL = """create table orders as select n, (select string_agg(sha512(int8send(n * 16 + part)), '')
 from generate_series(0, 15) part) from generate_series(1, {}) n"""
 
@@ -69,8 +73,11 @@ def main() -> int:
         cluster.start_workers()
         db, rows = Databases(cluster, Space(cluster.api, "default")), options.mib * _ROWS_PER_MIB
         image = database_images.push(cluster, f"postgres:{_VERSION}")
+        with entered(lab.segment):
+            shop = images.build("shop", "1", images.busybox_files(), cmd=["sh", "-c", _SERVER])
+            images.push(shop, f"{lab[REGISTRY_HOST].ip}:{REGISTRY.partition(':')[2]}")
         db.run("database", "create", "postgres", "db", f"--size={3 * options.mib + 512}Mi", "--image", image)
-        db.run("deploy", "--name=shop", "--image", registry.WEB, "--port=8080", "--database=db")
+        db.run("deploy", "--name=shop", "--image", f"{REGISTRY}/shop:1", "--port=8080", "--database=db")
         db.shell("-c", _FILL.format(rows))
         db.shell("-c", "vacuum freeze", "-c", "checkpoint", admin=True)
         keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
