@@ -23,6 +23,7 @@ from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.sites import Site
 
 _RECOVERY_SECONDS = 120
+_CLEANUP_SECONDS = 240  # an interrupted trial restore takes up to two minutes to start again
 _GREEN_SECONDS = 60
 _RED_SECONDS = 240  # an error rate counts as high after three minutes
 
@@ -36,7 +37,7 @@ async def check_end(owner: Owner) -> None:
     if down := await _find_down_sites(owner):
         outcomes = (f"{each.host}: {next(r.outcome for r in reversed(each.requests) if r.outcome)}" for each in down)
         owner.report("needs a person: a site stays down", ", ".join(outcomes))
-    if not await owner.wait_until(lambda: not any(_find_leftovers(owner)), 0.1 if down else _RECOVERY_SECONDS):
+    if not await owner.wait_until(lambda: not any(_find_leftovers(owner)), 0.1 if down else _CLEANUP_SECONDS):
         for kind, name in _find_leftovers(owner):
             owner.report(f"left behind: {kind}", name)
     await _check_status(owner, down)
