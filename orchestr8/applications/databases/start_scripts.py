@@ -1,4 +1,4 @@
-"""Give the pods of existing databases the present start script, without a rollout that nobody has asked for."""
+"""Give the pods of existing databases the present start script, without restarting them."""
 
 from __future__ import annotations
 

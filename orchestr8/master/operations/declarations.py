@@ -67,7 +67,7 @@ def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
 
 
 def declare_rewind(view: View, operation: Operation) -> Iterator[Use]:
-    """Only the history tells what belonged to the application, so a rewind takes its whole namespace."""
+    """Only the history records what belonged to the application, so a rewind takes its whole namespace."""
     scope, state = _Scope(view, operation), operation.status.state or {}
     yield from scope.replaced_claims(scope.claim_names())
     yield from scope.workloads(scope.all_workloads, CHANGES)

@@ -10,7 +10,7 @@ from tests.simulation.combinations.owner import Discard, Owner
 
 
 def _is_good_moment(owner: Owner) -> bool:
-    """Nobody would choose a time at which the shop was down."""
+    """An owner would not choose a time at which the shop was down."""
     is_up = all(owner.deployment(each).spec.replicas == 1 for each in STORES) and not owner.version("shop").flaw
     return is_up and not owner.unfinished() and all(each.running for each in owner.world.workers.values())
 

@@ -1,4 +1,4 @@
-"""Tests of how the clock tells a step from the passing of time."""
+"""Tests of how the clock distinguishes a step from the passing of time."""
 
 from __future__ import annotations
 

@@ -107,7 +107,7 @@ class _Rehearsal:
                 self._ignored.add(key)
                 copy.warn(f"{key[1]} does not start in a copy, so the rehearsal ignores it")
         if self.lacks_room():
-            raise OperationFailed("no node has room for the pods of the copy")
+            raise OperationFailed("no node has capacity for the pods of the copy")
         paths = ["/", *recorded_rehearsal(self._checked.results.values())[1]]
         paths += [health_path_of(main_container(plan.main_deployment()))] if plan.main else []
         self._required = [SitePage(self._client.hosts[0], each) for each in paths if PAGE_PATH.fullmatch(each)]

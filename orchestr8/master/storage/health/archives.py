@@ -20,7 +20,7 @@ def archive_problems(subject: str, arguments: str, status: VolumeBackupStatus, n
         remedy = "orchestr8 backup target show  # and check that the volume's node can write to the target"
         yield Problem(reason="ArchiveDelayed", cause=cause, hurts=subject, remedy=remedy, since=archive.late_since)
     if archive.lost_at is not None and (status.last is None or status.last.at < archive.lost_at):
-        cause = "its WAL archive has a gap until the next backup; the volume had no room for the WAL that was waiting"
+        cause = "its WAL archive has a gap until the next backup; the volume lacked space for the pending WAL"
         yield Problem(reason="ArchiveGap", cause=cause, hurts=subject, remedy=f"orchestr8 volume backup {arguments}")
 
 

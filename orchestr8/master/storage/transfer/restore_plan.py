@@ -21,7 +21,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     size_bytes: int | None = None
     note: str = ""  # names the backups that `latest` has passed over
     is_of_earlier_volume: bool = False
-    is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
+    is_of_earlier_namespace: bool = False  # lets the client warn; for a backup, this is inferred from its time
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
     is_moving: bool = False  # the restore will wait for a move, so ``node`` may change
