@@ -11,7 +11,7 @@ falls behind. Pure apart from that state.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 
 import msgspec
@@ -39,6 +39,7 @@ from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.batches import batches
 from orchestr8.rpc.methods.nodes import AssignedObject, AssignmentsMessage
 from orchestr8.store.command import Key
+from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change, View
 
 _OWN_ANNOTATIONS = (DEVICES_ANNOTATION, SPARE_DISK)  # a node sees only these, and only on its own Node
@@ -195,7 +196,7 @@ class NodeAssignments:
         if stored is None:
             return None
         if key.kind == "Node":
-            return public_node(stored.json, own=key.name == self.node)
+            return public_node(stored, own=key.name == self.node)
         allowed = key.kind in PUBLIC_KINDS or key in self._pods or key in self.refers_to
         if not allowed and isinstance(stored.obj, PersistentVolume):
             allowed = must_remove_directory(view, stored.obj, self.node)
@@ -209,7 +210,7 @@ def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:
         own_before, own_after = ([each.annotations.get(key) for key in _OWN_ANNOTATIONS] for each in (before, after))
         is_same = before.labels == after.labels and own_before == own_after
         relabelled = frozenset(() if is_same else {change.key.name})
-        return public_node(change.before.json) != public_node(change.after.json), relabelled
+        return public_node(change.before) != public_node(change.after), relabelled
     if change.key.kind in PUBLIC_KINDS:
         return True, frozenset()
     if change.key.kind != "Pod":
@@ -271,12 +272,21 @@ def registry_secrets(config: ClusterSettings) -> frozenset[Key]:
     return frozenset(Key("Secret", "kube-system", each.name) for each in named if each is not None and each.name)
 
 
-@lru_cache(maxsize=8_192)
-def public_node(json: bytes, own: bool = False) -> bytes:
+def public_node(stored: StoredObject, own: bool = False) -> bytes:
+    return _node_cache(stored.name)(stored.json, own)
+
+
+@lru_cache(maxsize=2_048)
+def _node_cache(name: str) -> Callable[[bytes, bool], bytes]:
+    """Each node has its own cache, because in a small cluster a shared one would fill up with outdated versions."""
+    return lru_cache(maxsize=4)(_reduce_node)
+
+
+def _reduce_node(json: bytes, own: bool) -> bytes:
     """Reduce a Node to the fields that nodes may see: name, zone, addresses, pod CIDRs, public keys and readiness.
 
     With ``own``, also include its own annotations and all labels, which the node uses to check pods that set nodeName
-    directly. The result is cached.
+    directly.
     """
     node: Node = codec.decode("Node", json)
     labels = {name: value for name, value in node.metadata.labels.items() if own or name == ZONE_LABEL}
