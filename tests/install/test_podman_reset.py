@@ -1,7 +1,8 @@
-"""Sites return after an owner empties Podman's store. Podman 5 then also deletes the socket that systemd holds."""
+"""Sites survive a reload, after which Podman 5 lacks its volume path, and a reset, which deletes systemd's socket."""
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ DOCKERFILE = """\
 FROM scratch
 COPY busybox index.html /
 EXPOSE 8080
+VOLUME /cache
 CMD ["/busybox", "sh", "-c", "trap exit TERM; /busybox httpd -f -p 8080 -h / & wait"]
 """
 VISIT = f"curl -fskm5 --resolve blog.test:443:{ADDRESS} https://blog.test"
@@ -31,6 +33,10 @@ def test_site_returns_without_a_command(root_of):
         host.write("/root/blog/index.html", "hello")
         host.put(Path("/bin/busybox"), "/root/blog/busybox")
         host.type("orchestr8 deploy blog --host blog.test")
+        registries = json.dumps({"spec": {"registries": [{"prefix": f"{ADDRESS}:5000", "insecure": True}]}})
+        host.run("orchestr8", "patch", "clustersettings", "cluster", "--type=merge", "-p", registries)
+        host.wait_for("Podman has the setting", lambda: host.type(f"grep -r {ADDRESS} /etc/containers"))
+        host.type("orchestr8 deploy blog -e AFTER=reload")
         for command in ("rmi -af", "system reset -f"):
             before = set(host.type("podman ps -q").split())
             host.run("podman", *command.split(), check=False)  # the worker may be quick enough to get in its way

@@ -140,6 +140,7 @@ class PodmanImages:
         self._importing = trio.Lock()
         self._listed: tuple[Image, ...] = ()
         self._listed_version: object = None
+        self._must_reload = False
 
     async def find(self, reference: str) -> Image | None:
         if reference == INFRA_IMAGE:  # build pods run it, and a prune may have removed it
@@ -235,7 +236,10 @@ class PodmanImages:
         Podman reads the CA certificates on every pull, but the list of insecure registries only on a reload.
         """
         if await trio.to_thread.run_sync(self._files.set, registries):
-            await reload_registries(self._socket_path)
+            self._must_reload = True
+        if self._must_reload:
+            await reload_registries(self._socket_path, (await self._client.call("GET", "/_ping")).version)
+            self._must_reload = False
 
     async def directory(self) -> str:
         """Return Podman's image directory. It is cached, because the call costs as much CPU as minutes of idling."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import re
 import shutil
 import signal
 import socket
@@ -36,6 +37,7 @@ _POLL_SECONDS = 0.02
 _BACKOFF = Backoff(0.1, 5.0)  # kept short, because the node cannot start anything meanwhile
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
+_BREAKS_ON_RELOAD_SINCE = (4, 7)
 _RESET_SECONDS = 2  # lets a reset finish removing its directories
 _SYSTEMD_SOCKET = Path("/run/podman/podman.sock")
 _RESTART_UNITS = ("systemctl", "try-restart", "podman.socket", "podman.service")  # a stopped unit stays stopped
@@ -88,16 +90,23 @@ async def is_service_answering(socket_path: str) -> bool:
     return True
 
 
-async def reload_registries(socket_path: str) -> None:
-    """Send SIGHUP so that the service reloads its registry configuration. A service that starts later reads it then.
+async def reload_registries(socket_path: str, version: str) -> None:
+    """Make the service read its registry configuration again. A service that starts later reads it then.
 
-    The ping comes first, because SIGHUP would kill a service that is still starting. The service does not own its
-    socket, so it is found by its command line.
+    After SIGHUP, newer versions have lost their volume path, and cannot start an image that has a VOLUME. They are
+    stopped instead, if a socket starts them again. Ping the service first, because SIGHUP would kill it while it is
+    starting. The service does not own its socket, so it is found by its command line.
     """
-    await is_service_answering(socket_path)
-    for service in await trio.to_thread.run_sync(_service_pids):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(service, signal.SIGHUP)
+    breaks_on_reload = tuple(map(int, re.findall("[0-9]+", version))) >= _BREAKS_ON_RELOAD_SINCE
+    for pid in await trio.to_thread.run_sync(_service_pids):
+        with contextlib.suppress(OSError):
+            if breaks_on_reload and b"LISTEN_FDS=" in await trio.Path(f"/proc/{pid}/environ").read_bytes():
+                os.kill(pid, signal.SIGTERM)
+                with trio.move_on_after(START_SECONDS):
+                    await _wait_for_process(pid)
+                    await wait_for_service(socket_path, START_SECONDS)
+            else:
+                os.kill(pid, signal.SIGHUP)
 
 
 class ResetWatcher:
@@ -127,24 +136,23 @@ class ResetWatcher:
 
 
 def _stop_service() -> None:
-    """Stop the service, which the next call starts again. Those of other users and in containers stay. Blocking."""
+    """Stop the service, which the next call starts again. Blocking."""
     for pid in _service_pids():
         with contextlib.suppress(OSError):
-            process = Path(f"/proc/{pid}")
-            if process.stat().st_uid == os.getuid() and (process / "ns/pid").samefile("/proc/self/ns/pid"):
-                os.kill(pid, signal.SIGTERM)
+            os.kill(pid, signal.SIGTERM)
 
 
 def _service_pids() -> list[int]:
-    return [int(path.name) for path in Path("/proc").glob("[0-9]*") if _is_service(int(path.name))]
+    return [int(path.name) for path in Path("/proc").glob("[0-9]*") if _is_own_service(path)]
 
 
-def _is_service(pid: int) -> bool:
-    try:
-        command = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
-    except OSError:
-        return False
-    return Path(command[0]).name == "podman" and {"system", "service"} <= set(command)
+def _is_own_service(process: Path) -> bool:
+    """The services of other users and in containers do not count."""
+    with contextlib.suppress(OSError):
+        command = (process / "cmdline").read_text(errors="replace").split("\0")
+        if Path(command[0]).name == "podman" and {"system", "service"} <= set(command):
+            return process.stat().st_uid == os.getuid() and (process / "ns/pid").samefile("/proc/self/ns/pid")
+    return False
 
 
 async def _listener_pid(socket_path: str) -> int:
@@ -156,10 +164,12 @@ async def _listener_pid(socket_path: str) -> int:
 
 async def _wait_for_exit(socket_path: str) -> None:
     """Wait for the exit of the process that owns the socket, which is not our child."""
-    try:
-        descriptor = os.pidfd_open(await _listener_pid(socket_path))
-    except OSError:
-        return  # the process has just exited
+    with contextlib.suppress(OSError):  # the process has just exited
+        await _wait_for_process(await _listener_pid(socket_path))
+
+
+async def _wait_for_process(pid: int) -> None:
+    descriptor = os.pidfd_open(pid)
     try:
         await trio.lowlevel.wait_readable(descriptor)
     finally:
