@@ -10,11 +10,13 @@ from orchestr8.api.machinery.columns import age
 from orchestr8.api.storage.backup_status import VolumeBackupStatus
 from orchestr8.problems import Problem
 
+_REPORTED_DELAY = dt.timedelta(seconds=90)  # one failed upload, as during a restart, sends no alert
+
 
 def archive_problems(subject: str, arguments: str, status: VolumeBackupStatus, now: dt.datetime) -> Iterator[Problem]:
     if (archive := status.archive) is None:
         return
-    if archive.late_since is not None:
+    if archive.late_since is not None and now - archive.late_since >= _REPORTED_DELAY:
         why = archive.error or "the database writes faster than the node can upload"
         cause = f"its WAL archive is {age(archive.late_since, now)} behind; a lost host would cost those writes: {why}"
         remedy = "orchestr8 backup target show  # and check that the volume's node can write to the target"
