@@ -50,6 +50,8 @@ COMPLETED_PODS = "orchestr8.io/completed-pods"  # on a ReplicaSet: comma-separat
 BEFORE_MIGRATION = "orchestr8.io/before-migration"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # on a pod template
 HAS_SERVED = "orchestr8.io/has-served"  # on a ReplicaSet of an application, once one of its pods has been available
+# On a ReplicaSet whose version failed on the next release's migrated data: its revision number at that time.
+BROKEN_BY_MIGRATION = "orchestr8.io/broken-by-migration"
 # Annotations that are not copied from a Deployment to its ReplicaSet, or back during a rollback
 NON_REVISION_ANNOTATIONS = frozenset(
     {
@@ -62,6 +64,7 @@ NON_REVISION_ANNOTATIONS = frozenset(
         COMPLETED_PODS,
         BEFORE_MIGRATION,
         HAS_SERVED,
+        BROKEN_BY_MIGRATION,
     }
 )
 INGRESS_CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from orchestr8.api.operation import RESULT
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Probe
-from orchestr8.api.well_known import RESTART_POLICY
+from orchestr8.api.well_known import BROKEN_BY_MIGRATION, RESTART_POLICY
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.followers import updated_follower
@@ -38,6 +38,7 @@ from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
 from orchestr8.master.applications.undo import describe_kept_options, restarted
+from orchestr8.master.applications.undo_objects import mark_revision
 from orchestr8.master.applications.waiting import TemplateReplaced, WorkloadWaiter, describe_rollout
 from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter, remove_objects
@@ -258,6 +259,8 @@ class _Release:
         session, state = self._session, self._state
         plan = state.project or (await self._plan() if session.request.application.edit else ReleasePlan())
         await remove_objects(session, plan.leftovers)
+        if state.breaks_previous and (before := state.find_previous("Deployment", state.main)):
+            await mark_revision(session, before, BROKEN_BY_MIGRATION)
         if state.outdated_imports:
             target = session.target("ConfigMap", imports_name(session.name))
             await session.client.request("PATCH", target, {"data": dict.fromkeys(state.outdated_imports)}, MERGE_PATCH)

@@ -21,15 +21,14 @@ from orchestr8.master.applications.state import ReleaseState
 from orchestr8.master.applications.writing import remove_objects
 
 
-async def _mark_revision(session: ReleaseSession, deployment: Document, previous: Document) -> None:
-    """Record for `rollout history` that the release's revision was undone, if the requester may do so."""
-    outcome = "cancelled" if session.run.operation.spec.cancel else "failed"
+async def mark_revision(session: ReleaseSession, deployment: Document, annotation: str, suffix: str = "") -> None:
+    """Annotate the ReplicaSet that has this pod template with its revision number, if the requester may do so."""
     with suppress(RequestRejected):
         selector = ",".join(map("=".join, deployment["spec"]["selector"].get("matchLabels", {}).items()))
         sets = await session.list_objects("ReplicaSet", labelSelector=selector)
         for each in revisions_among(deployment, sets).values():
-            if each.template == deployment["spec"]["template"] != previous["spec"]["template"]:
-                mark = {"metadata": {"annotations": {RELEASE_OUTCOME: f"{each.number}:{outcome}"}}}
+            if each.template == deployment["spec"]["template"]:
+                mark = {"metadata": {"annotations": {annotation: f"{each.number}{suffix}"}}}
                 target = session.target("ReplicaSet", each.metadata["name"])
                 await session.client.request("PATCH", target, mark, MERGE_PATCH)
 
@@ -74,8 +73,10 @@ async def restore_object(session: ReleaseSession, previous: Document, state: Rel
         return restored
 
     await session.change(kind, name, restore)
-    if current is not None and kind == "Deployment" and (kind, name) in state.restarted:
-        await _mark_revision(session, current, previous)
+    is_restarted = kind == "Deployment" and (kind, name) in state.restarted
+    if is_restarted and current is not None and current["spec"]["template"] != previous["spec"]["template"]:
+        outcome = ":cancelled" if session.run.operation.spec.cancel else ":failed"
+        await mark_revision(session, current, RELEASE_OUTCOME, outcome)
 
 
 async def _create_again(session: ReleaseSession, previous: Document) -> None:

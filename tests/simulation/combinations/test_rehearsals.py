@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 import trio
@@ -38,6 +39,9 @@ def test_breaking_migration_passes_and_a_visited_page_that_breaks_does_not(perfo
     async def story(owner):
         report = await deploy(owner, "--rehearse", migration="breaks", passes=True)
         assert "breaks the old version" in report and "The migration took" in report
+        refusal = " ".join((await owner.attempt("rollout undo app/wiki")).stderr.split())
+        assert "revision 1 fails on the migrated data" in refusal
+        await owner.cluster.run(re.search("`orchestr8 (annotate .*?)`", refusal)[1])
         proxy, uid = owner.proxies.running()[0], owner.cluster.view.get(Namespace, "", "default").metadata.uid
         lines = "".join(f"{uid} wiki.default.test {path}\n" for path in ("/visited", "/gone"))
         proxy.worker.host.volumes.sampled[proxy.sandbox.pod_uid] = lines.encode()
@@ -59,6 +63,8 @@ def test_breaking_migration_passes_and_a_visited_page_that_breaks_does_not(perfo
 def test_each_kind_of_application_stops_flaws(perform, app, projects):
     async def story(owner):
         assert "breaks the old" in await deploy(owner, "--rehearse", app=app, migration="breaks", passes=True)
+        assert "fails on the migrated data" in (await owner.attempt(f"rollout undo app/{app}")).stderr
+        assert not projects or owner.version(f"{app}-worker") is owner.version(app)
         assert "syntax error" in await deploy(owner, app=app, flaw="migration")
         assert "crashed after some requests" in await deploy(owner, app=app, crashes_after=20)
         report = await deploy(owner, "--ignore-rehearsal", app=app, passes=True, pages={"/site.css": 404})

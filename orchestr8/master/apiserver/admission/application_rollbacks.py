@@ -1,4 +1,4 @@
-"""Keep the options of `orchestr8 deploy` when its Deployment is rolled back.
+"""Keep the options of `orchestr8 deploy` in a rollback, and refuse a rollback that is known to break the site.
 
 This is done here because kubectl, too, replaces a Deployment's annotations with those of the earlier ReplicaSet.
 """
@@ -9,13 +9,16 @@ from typing import Any
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.well_known import BROKEN_BY_MIGRATION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.objects import APPLICATION_LABEL, annotations_of
 from orchestr8.applications.rollback import DEPLOY_OPTIONS, keep_deploy_options, rollback_warnings
+from orchestr8.compose.objects import PROJECT_LABEL
+from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import ACTING_RELEASE
+from orchestr8.master.access.operation_requests import ACTING_OPERATION, ACTING_RELEASE
 from orchestr8.master.apiserver.admission.context import Admitted
-from orchestr8.master.controllers.workloads.revisions import current_replica_set
+from orchestr8.master.controllers.workloads.revisions import current_replica_set, revision_number
 from orchestr8.store.view import View
 
 
@@ -26,6 +29,23 @@ def with_deploy_options(old: Any, new: Any, identity: Identity, view: View) -> A
     restored, before = codec.to_builtins(new), codec.to_builtins(old)
     keep_deploy_options(restored, before)
     return Admitted(with_metadata(new, annotations=annotations_of(restored)), (*rollback_warnings(restored, before),))
+
+
+def check_suits_data(old: Any, new: Any, identity: Identity, view: View) -> None:
+    """Raise Conflict for a rollback across a breaking migration. Operations restore the data, or check the site."""
+    if not isinstance(old, Deployment) or new.spec.template == old.spec.template or ACTING_OPERATION in identity.extra:
+        return
+    sets = [each for each in view.owned_by(old.metadata) if isinstance(each, ReplicaSet)]
+    for broken in (
+        each for each in sets if each.metadata.annotations.get(BROKEN_BY_MIGRATION) == str(revision_number(each))
+    ):
+        if (wanted := current_replica_set(new, sets)) and revision_number(wanted) <= revision_number(broken):
+            name, where = old.metadata.labels.get(PROJECT_LABEL, old.metadata.name), f"-n {old.metadata.namespace}"
+            raise Conflict(
+                f"a rehearsal has shown that revision {revision_number(broken)} fails on the migrated data. To go "
+                f"back with the data, choose a time from `orchestr8 rollback app/{name} {where}`. To go back without "
+                f"it, first run `orchestr8 annotate rs/{broken.metadata.name} {where} {BROKEN_BY_MIGRATION}-`"
+            )
 
 
 def _is_application_rollback(old: Any, new: Any, view: View) -> bool:

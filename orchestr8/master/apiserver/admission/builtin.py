@@ -41,7 +41,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import BadRequest, Cause, Forbidden
-from orchestr8.master.apiserver.admission.application_rollbacks import with_deploy_options
+from orchestr8.master.apiserver.admission.application_rollbacks import check_suits_data, with_deploy_options
 from orchestr8.master.apiserver.admission.applications import admit_application
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_requester
 from orchestr8.master.apiserver.admission.checks import check
@@ -174,6 +174,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
 async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, context: AdmissionContext) -> Admitted:
     """Validate a prepared update and return the object to store (``old`` if unchanged). Raises Invalid."""
     distinct = Admitted(new) if target.subresource else with_distinct_owners(new)
+    check_suits_data(old, new, context.identity, view)
     kept = with_deploy_options(old, distinct.obj, context.identity, view)
     new = with_host_approvals(old, kept.obj, context.identity, view)
     if new == old:
