@@ -121,6 +121,8 @@ def test_random_times_are_restored_across_restores_and_an_upgrade(cluster: Clust
     for index in range(RESTORES - 1):
         db.restore(rng.choice((before_upgrade, after_upgrade, list(db.rows_at))[min(index, 2)]))
         db.write()
+        if index % 10 == 9:  # each restore leaves a whole volume in the trash
+            db.run("volume", "purge", "--all", "--yes")
 
 
 def test_unreachable_target_leaves_a_gap_and_a_lost_host_loses_nothing(
