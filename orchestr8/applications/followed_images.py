@@ -62,3 +62,7 @@ def with_pins(workload: Document, images: Mapping[str, str]) -> Document:
             container["image"] = pins[tag] = images[tag]
             set_annotation(result["spec"]["template"], PINNED_IMAGES, " ".join(sorted(pins.values())))
     return result
+
+
+def pin_workloads(objects: Iterable[Document], images: Mapping[str, str]) -> list[Document]:
+    return [with_pins(each, images) if images and each["kind"] in WORKLOAD_KINDS else each for each in objects]

@@ -35,9 +35,13 @@ def inspection_spec(live: Document | None) -> Document:
 
 def image_facts(report: ImageReport, policy: str) -> ImageFacts:
     """Interpret the report of an inspection with this pull policy."""
+    digest = digest_in(report) if policy == "Always" else ""
+    return ImageFacts(health_check=report.health_check, digest=digest, ids=report.ids)
+
+
+def digest_in(report: ImageReport) -> str:
     digests = [each for each in report.ids if each.startswith("sha256:")]
-    digest = report.digest or (digests[0] if len(digests) == 1 else "")
-    return ImageFacts(health_check=report.health_check, digest=digest if policy == "Always" else "", ids=report.ids)
+    return report.digest or (digests[0] if len(digests) == 1 else "")
 
 
 def has_image(deployment: Document, image: str) -> bool:

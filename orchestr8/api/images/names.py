@@ -91,3 +91,7 @@ def _split_registry(name: str) -> tuple[str, str]:
 
 def _invalid_name(text: str, why: str) -> InvalidImageName:
     return InvalidImageName(f'Failed to apply default image tag "{text}": couldn\'t parse image name "{text}": {why}')
+
+
+def with_short_digest(image: str) -> str:
+    return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", image)

@@ -129,6 +129,8 @@ def list_(cluster: Cluster, name: str | None, all_namespaces: bool, output_forma
             echo(f"{each['name']}: paused by a rewind. To release the branch again: {again}")
         elif each.get("application", {}).get("isOverridden"):
             echo(f"{each['name']}: the Deployment no longer runs this commit. To release the branch again: {again}")
+            if cause := each["application"].get("undoCause"):
+                echo(sanitized(f"{each['name']}: {cause}"))
         if name and each.get("application", {}).get("releases"):
             _print_releases(each)
         if each.get("application", {}).get("previews"):

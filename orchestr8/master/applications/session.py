@@ -19,6 +19,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.sources.branches import GitCheckout
+from orchestr8.master.state.application_members import find_application
 from orchestr8.problems import CrashLog
 from orchestr8.util.log_excerpt import EXCERPT_READ_BYTES
 
@@ -52,6 +53,11 @@ class ReleaseSession(RequesterApi):
         """A snapshot at the change of the image would hold migrated data, and would become the default to restore."""
         deps = dataclasses.replace(self.deps, before_update=None)
         self.client = ObjectClient.acting_as(deps, self.identity, owner_uid=self.run.operation.obj.metadata.uid)
+
+    @property
+    def follows_images(self) -> bool:
+        app = find_application(self.view, self.namespace, self.name)
+        return bool(self.request.updates.every_seconds or (app and app.spec.updates.every_seconds))
 
     async def pause(self, step: str, seconds: float = _POLL_SECONDS) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.encoding import codec
-from orchestr8.api.images.names import parse
+from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
@@ -27,7 +27,7 @@ from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.observed import ObservedApplication
-from orchestr8.master.applications.pods import find_loaded_image
+from orchestr8.master.applications.pods import is_from_registry
 from orchestr8.master.drain.window import maintenance_settings, open_since
 from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.route import new_operation, operation_spec
@@ -60,10 +60,9 @@ def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
         pod = next((each for each in pods if each.status.phase == "Running"), None)
         given = origin.source.image if (origin := recorded_origin(document)) and origin.source else ""
         pinned = {*pinned_images([document]).values(), seen.image if seen.deployment and "@" not in given else ""}
-        for each in document["spec"]["template"]["spec"]["containers"]:
-            tag, _, digest = each["image"].partition("@")
-            is_local = tag.startswith("localhost/") or each.get("imagePullPolicy") == "Never"
-            if not (is_local or find_loaded_image(seen.view, tag) or (digest and each["image"] not in pinned)):
+        for each in workload.spec.template.spec.containers:
+            tag, _, digest = (each.image or "").partition("@")
+            if is_from_registry(seen.view, each) and (not digest or each.image in pinned):
                 digests = {digest, *(name.rpartition("@")[2] for name in names if name)}
                 yield tag, _UsedTag(pod, digests, major_tag_pattern(document, tag))
 
@@ -158,5 +157,5 @@ def _update_request(seen: ObservedApplication, images: dict[str, str]) -> Releas
         application=DeployOptions(name=seen.name, namespace=seen.namespace, image=image),
         project=ProjectRequest(name=seen.project) if seen.project else None,
         images=images,
-        change_cause=f"{UPDATE_CAUSE} {', '.join(images)}"[:CHANGE_CAUSE_CHARS],
+        change_cause=f"{UPDATE_CAUSE} {', '.join(map(with_short_digest, images.values()))}"[:CHANGE_CAUSE_CHARS],
     )

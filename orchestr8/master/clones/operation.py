@@ -22,6 +22,7 @@ from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications import clone
+from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import Document
 from orchestr8.applications.update import CLAIM
 from orchestr8.errors import AlreadyExists, Conflict
@@ -71,6 +72,7 @@ async def perform_clone(run: OperationRun) -> None:
     documents, options = await session.read_source(), _options(session)
     if session.parameters.at:
         documents = await with_earlier_versions(session, documents, session.parameters.at)
+    documents = pin_workloads(documents, session.parameters.images or {})
     plan = clone.plan_clone(documents, options)
     check_copy_hosts(session.view, session.source, session.parameters, plan.hosts)
     claims = [each for each in plan.objects if each["kind"] == CLAIM]

@@ -41,6 +41,7 @@ class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
     preview: PreviewOf | None = None
     main_host: str = ""
     rehearsal: str | msgspec.UnsetType = msgspec.UNSET  # a leader of an earlier release rejects the field
+    images: dict[str, str] | msgspec.UnsetType = msgspec.UNSET  # replacements for tags that may have moved
 
 
 def to_delete_namespace(name: str) -> Attributes:

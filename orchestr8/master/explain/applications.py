@@ -70,6 +70,8 @@ def explain_application(
     if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
         reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
+        for image in (each for each in app.status.images if each.waiting and app.spec.updates.every_seconds):
+            found.lines.append(f"An update of {image.name} is waiting for its minimum age or the maintenance window.")
     for part in (parts := [obj] if members is None else members):
         found.subjects.add(_subject(part))
         if isinstance(part, Ingress):
@@ -116,12 +118,14 @@ def ingresses_of(view: View, namespace: str, workloads: Iterable[Object]) -> lis
     return [each for each in view.list(Ingress, namespace) if services.intersection(_backends(each))][:_MAX_SERVICES]
 
 
-def failed_release(view: View, obj: Object, application: str) -> list[Problem]:
-    """Return the failure of the application's newest release, as a problem of ``obj``."""
+def failed_release(view: View, obj: Object, application: str, known: Iterable[Problem]) -> list[Problem]:
+    """Return the failure of the application's newest release, as a problem of ``obj``, unless it is ``known``."""
     namespace = obj.metadata.namespace
     app = find_application(view, namespace, application)
     release = app.status.current_release if app else None
     if release is None or release.phase != FAILED:
+        return []
+    if any(each.hurts == _subject(obj) and release.message in each.cause for each in known):
         return []
     remedy = f"orchestr8 edit app/{application} -n {namespace}"
     if release.operation:

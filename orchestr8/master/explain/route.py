@@ -140,7 +140,7 @@ async def _why_application(deps: FeatureDeps, call: Call) -> Response:
         require("get", kind.group, kind.plural, member.metadata.name)
         if kind.name in _LEADS_TO:
             require("list", *_LEADS_TO[kind.name])
-    known += applications.failed_release(view, stored.obj, name)
+    known += applications.failed_release(view, stored.obj, name, known)
     return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now(), members))
 
 
@@ -175,7 +175,7 @@ async def _why_object(deps: FeatureDeps, call: Call) -> Response:
         raise NotFound(f'{kind.singular} "{name}" not found{where}')
     owner = application_of(stored.obj.metadata.labels)
     if owner and call.may(Attributes("get", GROUP, PLURAL, namespace=namespace, name=owner)):
-        known += applications.failed_release(view, stored.obj, owner)
+        known += applications.failed_release(view, stored.obj, owner, known)
     return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now()))
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.images.names import with_short_digest
 from orchestr8.api.operation import CLAIM, REWIND_POINT_PREFIX
 from orchestr8.compose.membership import MEMBER_KINDS
 from orchestr8.errors import Orchestr8Error
@@ -64,7 +65,7 @@ def _change_rows(entry: HistoryEntry) -> Iterator[RewindTarget]:
     kind, text = "change", diff.summary(before, after) if before and after else entry.reason.lower()
     if after and entry.key.kind == "Deployment":
         specs = (each["spec"]["template"]["spec"]["containers"] if each else () for each in (before, after))
-        old, new = (", ".join(each.get("image", "").partition("@")[0] for each in containers) for containers in specs)
+        old, new = (", ".join(with_short_digest(each.get("image", "")) for each in containers) for containers in specs)
         kind, text = ("release", new) if old != new else (kind, text)
     if text:
         to = entry.time.isoformat(timespec="seconds")

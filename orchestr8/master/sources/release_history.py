@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RUNNING, SUCCEEDED, Operation
+from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RUNNING, SUCCEEDED, WATCH, Operation
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.operations.failures import failed_releases
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.sources.followed import project_images
 from orchestr8.master.sources.record import CommitRelease, Source, SourceStatus
@@ -76,3 +77,15 @@ def is_overridden(view: View, source: Source) -> bool:
         return not images.issubset(released.project_images)
     deployment = view.get(Deployment, source.namespace, source.name)
     return deployment is None or all(each.image != released.image for each in deployment.spec.template.spec.containers)
+
+
+def find_undo_cause(view: View, source: Source) -> str:
+    """Return why a watch has undone the newest release, or ""."""
+    for problem, each in failed_releases(view):
+        if (each.spec.type, each.namespace, each.spec.target.partition("/")[2]) == (
+            WATCH,
+            source.namespace,
+            source.name,
+        ):
+            return problem.cause
+    return ""

@@ -34,7 +34,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec, SourceStatus
-from orchestr8.master.sources.release_history import is_overridden, status_with_releases, with_outcomes
+from orchestr8.master.sources.release_history import find_undo_cause, is_overridden, status_with_releases, with_outcomes
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
 from orchestr8.store.command import Delete, Txn
 from orchestr8.store.view import View
@@ -246,6 +246,8 @@ def _to_json(deps: FeatureDeps, user: Identity, source: Source) -> dict[str, Any
         shown = {field: followed[field] for field in ("generation", "releases", "previews", "excessBranches")}
         shown["isPaused"] = followed["pausedGeneration"] == followed["generation"]
         document["application"] = shown | {"isOverridden": is_overridden(deps.store.view(), source)}
+        if cause := find_undo_cause(deps.store.view(), source):
+            document["application"]["undoCause"] = cause
     return document | {"owner": source.owner.user}
 
 

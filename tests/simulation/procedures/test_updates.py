@@ -20,7 +20,7 @@ async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
         assert (await cluster.run("get apps")).count("shop:2") == 2 and not updates(cluster)
         await cluster.run(f"cluster maintenance set 'daily {(cluster.world.clock.now().hour + 2) % 24:02}:00-23:59'")
         await trio.sleep(130)
-        assert not updates(cluster)
+        assert not updates(cluster) and "is waiting for" in await cluster.run("why app/shop")
         await cluster.run("cluster maintenance set 'daily 00:00-23:59'")
         await finish_update(cluster, 1)
         assert images(cluster, "shop") == [second]
@@ -37,6 +37,8 @@ async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
         await trio.sleep(70)
         assert len(updates(cluster)) == 2 and images(cluster, "shop") == [first]
         assert [each["reason"] for each in await cluster.problems()] == ["UpdateFailed"]
+        assert " ".join((await cluster.attempt("why app/shop")).output.split()).count("the rehearsal failed") == 1
+        assert "the rehearsal failed" in (await cluster.attempt(f"deploy --image {TAG}")).stderr
 
         await cluster.run(f"deploy --image {first}")
         move(cluster, 4)
@@ -53,9 +55,9 @@ async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock
     }
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.apply(CLAIM)
-        move(cluster, 1)
-        move(cluster, 1, database)
+        first, server = move(cluster, 1), move(cluster, 1, database)
         await cluster.run(f"{(command := deploy(tmp_path, services, volumes=VOLUMES))} --every 1m")
+        assert images(cluster, "web") == [first]
         await trio.sleep(35)
         move(cluster, 2, database)
         second = move(cluster, 2)
@@ -63,7 +65,7 @@ async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock
         pods = {each.metadata.name for each in cluster.pods()}
         await cluster.run(command)
         assert {each.metadata.name for each in cluster.pods()} == pods
-        assert (images(cluster, "web"), images(cluster, "db")) == ([second], [database])
+        assert (images(cluster, "web"), images(cluster, "db")) == ([second], [server])
         assert cluster.storage.read("data") == ["ran", "ran"]
         assert "must name its major version" in (await cluster.problem("ImageNotChecked"))["cause"]
 
@@ -77,7 +79,7 @@ async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock
         assert images(cluster, "web") == [second]
         await cluster.run("rollout undo app/shop")
         await cluster.run(command)
-        assert images(cluster, "web") == [TAG]
+        assert images(cluster, "web") == [first]
 
 
 @pytest.mark.slow
@@ -107,3 +109,19 @@ async def test_a_digest_is_tried_again_if_its_pull_failed(tmp_path, autojump_clo
             assert "cannot get the image" in (await cluster.problem("UpdateFailed"))["cause"]
         await finish_update(cluster, 2)
         assert images(cluster, "shop") == [second]
+
+
+@pytest.mark.slow
+async def test_the_old_version_keeps_its_digest_in_the_copy(tmp_path, autojump_clock):
+    def copied_images():
+        pods = cluster.pods("web-", namespace=None)
+        return [each.spec.containers[0].image for each in pods if "-rehearsal-" in each.metadata.namespace]
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        first = move(cluster, 1)
+        await cluster.run(deploy(tmp_path, {"web": {"image": TAG}}))
+        await cluster.patch("app shop", updates={"everySeconds": 60})
+        second = move(cluster, 2)
+        assert await cluster.wait_for("the copy starts", copied_images) == [first]
+        await finish_update(cluster, 1)
+        assert images(cluster, "web") == [second]

@@ -29,6 +29,11 @@ from orchestr8.master.apiserver.request_warnings import add_warnings
 from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.store.view import View
 
+_UPDATES_WILL_FAIL = (
+    "automatic updates now use your permissions, which allow no rehearsal: ask an administrator to deploy with "
+    "--every again"
+)
+
 
 def _check_may_deploy(identity: Identity, view: View, namespace: str, name: str) -> None:
     update = Attributes("update", "apps", "deployments", namespace=namespace, name=name)
@@ -57,6 +62,9 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     raise_invalid(request.target, name, tuple(edit_problems(request.target.namespace, name, spec, old)))
     before, after = ({*map(normalize_host, (*each.hosts, *each.redirects))} for each in (old or spec, spec))
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
+    may_clone = authorization.is_allowed(context.identity, Attributes("create", resource="namespaces"), view)
+    if spec.updates.every_seconds and not may_clone:
+        add_warnings([_UPDATES_WILL_FAIL])
     return with_writer(view, Application.of(obj), new_owner(context.identity, view, context.now)).obj
 
 

@@ -57,6 +57,7 @@ class ProjectPlanner(Planner):
         api, source = self.api, self.request.project
         assert source is not None
         self._up = up = source.up or UpOptions()
+        self._new_pins: dict[str, str] = {}
         source = replace(source, bundle=await _read_bundle(api, session, source))
         if session is not None:
             builds = {name: await build_image(session, object_name(name), each) for name, each in source.builds.items()}
@@ -131,7 +132,7 @@ class ProjectPlanner(Planner):
             objects[:] = adjust_for_copy(self.api.view, self.api.namespace, objects)
         # A node's copy of a followed tag is older than the digest that runs, which may have migrated the data.
         servers = (each for each in self._live.values() if each["kind"] != "Job")  # a rollback leaves Jobs alone
-        pins = {} if self._up.pull == "always" or self._up.only_pull else pinned_images(servers)
+        pins = self._new_pins | ({} if self._up.pull == "always" or self._up.only_pull else pinned_images(servers))
         for objects in conversion.objects.services.values() if pins else ():
             objects[-1] = with_pins(objects[-1], pins)
         return conversion
@@ -151,8 +152,10 @@ class ProjectPlanner(Planner):
             if up.pull == "always" or (up.pull == "policy" and images.can_pull):
                 await images.pull(containers if up.pull == "always" else before.pulled)
             await images.inspect(findings, before.recorded, may_pull=up.pull != "never")
+            if session.follows_images:  # otherwise any pull of a tag would get a digest past its rehearsal
+                self._new_pins = findings.pins
         outdated = findings.outdated.union((up.chosen or containers) if up.force_recreate else ())
-        if outdated or before.recorded | findings.volumes != before.recorded:
+        if outdated or self._new_pins or before.recorded | findings.volumes != before.recorded:
             conversion = await self._convert(image_volumes=findings.volumes, outdated=frozenset(outdated))
         # Pods that are replaced anyway get a keyed digest of their Secrets, in place of that of version 0.1.
         key, workloads = self._asked.key, [each[-1] for each in conversion.objects.services.values()]

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.inspection import IF_PRESENT, ImageReport
 from orchestr8.api.operation import RESULT
+from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.images import digest_in
 from orchestr8.applications.objects import Document
 from orchestr8.compose.cluster_inputs import volume_paths
 from orchestr8.compose.convert import ConvertedProject
@@ -20,6 +23,7 @@ from orchestr8.master.applications.inspection import (
     InspectionResults,
     inspect_images,
 )
+from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 
@@ -31,9 +35,11 @@ class ImageFindings:
     """The result of an inspection, by service.
 
     ``outdated`` services run an image other than the one that now has its name. ``unsaved`` has a running container
-    and the VOLUME paths at which it has no mount; the paths are empty if its image could not be inspected.
+    and the VOLUME paths at which it has no mount; the paths are empty if its image could not be inspected. ``pins``
+    has the name with its digest for each tag from a registry.
     """
 
+    pins: dict[str, str] = field(default_factory=dict, kw_only=True)
     volumes: dict[str, list[str]] = field(default_factory=dict)
     outdated: set[str] = field(default_factory=set)
     unsaved: dict[str, tuple[LiveContainer, list[str]]] = field(default_factory=dict)
@@ -148,12 +154,21 @@ class ProjectImages:
         for request, result in results.items():
             if isinstance(result, ImageReport):
                 findings.volumes[name] = volume_paths([*findings.volumes.get(name, ()), *result.volumes])
+                is_pulled = _has_registry(request) and not find_loaded_image(self._session.view, image)
+                if is_pulled and "@" not in image and (digest := self._digest_to_pin(result)):
+                    findings.pins.setdefault(image, f"{image}@{digest}")
                 if any(each.node == request.place.node and each.runs_other_image(result.ids) for each in running):
                     findings.outdated.add(name)
             elif running and is_recorded:
                 self._session.warn(f"{name}: cannot check whether the image {image} has changed: {result.message}")
             else:
                 raise OperationFailed(f"{name}: cannot get the image {image}: {result.message}", _PULL_HINT)
+
+    def _digest_to_pin(self, report: ImageReport) -> str:
+        """Of the digests of a multi-architecture image, one suits only the inspecting node's architecture."""
+        if len({each.metadata.labels.get(ARCHITECTURE_LABEL) for each in self._session.view.list(Node)}) > 1:
+            return digest_in(report)
+        return next((each for each in report.ids if each.startswith("sha256:")), "")
 
     def _requests(self, name: str, may_pull: bool) -> list[Inspection]:
         """Prefer the nodes on which the service runs, because each node has its own copy of a tag."""

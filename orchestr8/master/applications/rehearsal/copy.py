@@ -36,7 +36,7 @@ class CopySession(ReleaseSession):
         self.namespace, self.request = self._prefix + self.deps.names.suffix(), production.request
         self.skip_automatic_snapshots()
 
-    async def create(self) -> None:
+    async def create(self, images: dict[str, str]) -> None:
         release = self.run.operation.name
         for each in all_copies(self.view):
             if (each.source, each.rehearsal) == (self._source, release):
@@ -47,7 +47,7 @@ class CopySession(ReleaseSession):
                 for each in self.view.list(Namespace)
             ):
                 await self.pause("waiting for the removal of an earlier copy")
-        parameters = CloneParameters(copy=self.namespace, rehearsal=release, wait_seconds=_START_SECONDS)
+        parameters = CloneParameters(copy=self.namespace, rehearsal=release, images=images, wait_seconds=_START_SECONDS)
         name = await start_child(self.run, operation_spec(CLONE, f"namespace/{self.namespace}", parameters))
         await self.deps.store.read_barrier()
         while (clone := find_operation(self.view, self._source, name)) is not None and not clone.is_finished:

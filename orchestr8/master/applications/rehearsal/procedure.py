@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import trio
 
@@ -12,15 +12,16 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.clone import SKIP, is_skipped
 from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import PAGE_PATH, main_container
-from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, images_of, object_key
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
 from orchestr8.applications.rehearsed_pages import NO_RESPONSE, PageResults, SitePage, compare_pages
 from orchestr8.applications.rollback import health_path_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command
 from orchestr8.master.applications.last_served import has_served
-from orchestr8.master.applications.pods import find_workload, newest_pods
+from orchestr8.master.applications.pods import find_workload, is_from_registry, newest_pods
 from orchestr8.master.applications.rehearsal.copy import CopySession
 from orchestr8.master.applications.rehearsal.pages import PageClient
 from orchestr8.master.applications.session import ReleaseSession
@@ -35,9 +36,26 @@ _REQUESTS, _REPORTED_MAX, _LOG_LINES = 100, 5, 20
 _CRASH_REPORT_SECONDS, _RESTART_SECONDS = 1.0, 20.0
 
 
+def _is_update(session: ReleaseSession, checked: CheckedPlan) -> bool:
+    """A user's deploy counts if it releases another digest of a followed tag, which may already have failed."""
+    old, new = (
+        {
+            image
+            for key, each in objects.items()
+            if key[0] in WORKLOAD_KINDS
+            for image in images_of(each)
+            if "@" in image
+        }
+        for objects in (checked.plan.live, checked.results)
+    )
+    has_moved = not {each.partition("@")[0] for each in old}.isdisjoint(each.partition("@")[0] for each in new - old)
+    is_declined = session.request.application.rehearse is False
+    return bool(session.request.images) or (has_moved and session.follows_images and not is_declined)
+
+
 def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan) -> bool:
     """A copy inherits the option with the workloads, but has no users to protect."""
-    is_on = session.request.images or recorded_rehearsal(checked.results.values())[0]
+    is_on = _is_update(session, checked) or recorded_rehearsal(checked.results.values())[0]
     if not is_on or find_copy(session.view, session.namespace):
         return False
     if session.request.up is not None:
@@ -71,7 +89,7 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
         if not session.request.ignore_rehearsal:
             repeat = (
                 ""
-                if session.request.images or recorded_rehearsal(checked.plan.live.values())[0]
+                if _is_update(session, checked) or recorded_rehearsal(checked.plan.live.values())[0]
                 else " and deploy with --rehearse again"
             )
             hint = f"fix that{repeat}, or deploy this version anyway with --ignore-rehearsal"
@@ -89,6 +107,19 @@ class _Rehearsal:
         self._waiter = WorkloadWaiter(self._copy, self._plan.workloads, self._changed)
         self._old, self._required, self._ignored = PageResults(), list[SitePage](), set[ObjectKey]()
         self._outage_seconds, self.migration_note = 0.0, ""
+        self._old_images = dict(self._find_running_digests())
+
+    def _find_running_digests(self) -> Iterator[tuple[str, str]]:
+        """In the copy, a tag that both versions have could give the new image to the old version."""
+        view = self._production.view
+        for key in (key for key in self._changed if key[0] != "Job"):
+            tags = {each.partition("@")[0] for each in images_of(self._checked.results[key])}
+            workload = find_workload(view, self._production.namespace, key)
+            for pod in newest_pods(view, workload) if workload is not None else ():
+                digests = {each.name: (each.image_id or "").partition("@")[2] for each in pod.status.container_statuses}
+                for each in pod.spec.containers:
+                    if (tag := each.image or "") in tags and digests.get(each.name) and is_from_registry(view, each):
+                        yield tag, f"{tag}@{digests[each.name]}"
 
     async def try_old_version(self) -> None:
         """Find out what works in a copy. Whatever already fails there may need an outside service."""
@@ -96,7 +127,7 @@ class _Rehearsal:
         if plan.main and is_skipped(self._checked.results[plan.main_key]):
             raise OperationFailed(f"{plan.main} has the annotation {SKIP}")
         copy.run.print(NOTE, f"Rehearsing the release in a copy, {copy.namespace}")
-        await copy.create()
+        await copy.create(self._old_images)
         copy.start_timeout()
         for each in copy.view.list(Deployment, production.namespace):
             key, is_database = ("Deployment", each.metadata.name), DATABASE_LABEL in each.metadata.labels
@@ -195,9 +226,8 @@ class _Rehearsal:
         try:
             copy.deadline = trio.current_time() + _RESTART_SECONDS + 2 * self._outage_seconds
             await copy.remove(key for key in keys if self._checked.action(key) == "recreate")
-            await copy.put(
-                [each for key, each in live.items() if key in (*keys, self._plan.main_key) or key[0] == "Service"]
-            )
+            old = (each for key, each in live.items() if key in (*keys, self._plan.main_key) or key[0] == "Service")
+            await copy.put(pin_workloads(old, self._old_images))
             await self._wait([*keys, self._plan.main_key])
             again = await self._client.visit(self._old.working, _NEW_SECONDS, 1)
             broken, _ = compare_pages(self._old, again, self._old.working)
