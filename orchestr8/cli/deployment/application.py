@@ -43,6 +43,7 @@ _FLAGS = {
     "envFile": "env-file",
     "envSecrets": "env-from",
     "healthPath": "health-path",
+    "rehearsePaths": "rehearse-path",
     "volume.storageClass": "storage-class",
 }
 
