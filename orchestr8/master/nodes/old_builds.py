@@ -67,6 +67,7 @@ def choose_old_build(
     active = unfinished_requests(view)
     in_progress = b"".join(codec.encode(each.obj) for each in active)  # a release's output names its images
     may_undo = {each.namespace for each in active if each.status.committed or each.spec.type == operation.ROLLBACK}
+    rewound = {each.namespace for each in active if each.spec.type == operation.REWIND}
 
     def is_previous(image: LoadedImage) -> bool:
         return any(previous.get(each.owner.metadata.uid) is each for each in users[image.metadata.name])
@@ -74,7 +75,9 @@ def choose_old_build(
     def is_needed(image: LoadedImage) -> bool:
         if BUILD_LABEL not in image.metadata.labels or image.metadata.finalizers or is_among(image, current):
             return True
-        if any(name.encode() in in_progress for name in image.spec.names):
+        if any(name.encode() in in_progress for name in image.spec.names) or rewound.intersection(
+            image.namespaces or ()
+        ):
             return True
         if not (own := users[image.metadata.name]):
             is_new = newest[_repository(image)] is image and now - last_requested(image, now) < _NEW_BUILD_KEPT

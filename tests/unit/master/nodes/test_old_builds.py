@@ -10,7 +10,7 @@ import pytest
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
-from orchestr8.api.operation import RELEASE, Operation, OperationSpec
+from orchestr8.api.operation import RELEASE, REWIND, Operation, OperationSpec
 from orchestr8.api.well_known import BUNDLE_PART, DEPLOYMENT_REVISION
 from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME
 from orchestr8.limits import MIB
@@ -64,6 +64,13 @@ def test_order_of_deletion(params: ReclaimParams, others: list[Object], expected
         assert sorted(each.describe() for each in chosen[1]) == [f"deployment/web to revision {each}" for each in lost]
         objects = [each for each in objects if each.metadata.name not in (name, *(f"web-{n}" for n in lost))]
     assert order == expected
+
+
+def test_rewind_keeps_the_images_of_its_namespace() -> None:
+    images = [build(each, annotations={"orchestr8.io/namespaces": "n"}) for each in (1, 2)]
+    rewind = Operation.new(ObjectMeta(name="r", namespace="n"), OperationSpec(type=REWIND)).obj
+    assert choose_old_build(holding(*images), ReclaimParams("pressure"), NOW)[0].metadata.name == "1"
+    assert choose_old_build(holding(*images, rewind), ReclaimParams("pressure"), NOW) is None
 
 
 def test_failed_release_goes_before_the_last_good_version() -> None:
