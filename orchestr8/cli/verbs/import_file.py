@@ -26,6 +26,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects import files
+from orchestr8.cli.objects.import_classes import missing_classes
 from orchestr8.cli.verbs.apply import apply_manifest, wait_until_served
 from orchestr8.cli.verbs.export import FIRST_LINE, LAST_LINE
 from orchestr8.client.resources import with_query
@@ -108,10 +109,10 @@ def _read(data: bytes, source: str) -> tuple[list[Manifest], bool]:
 
 
 def _supported_manifests(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
-    """Drop what needs no import, and orchestr8's own kinds if the target is not an orchestr8 cluster."""
+    """Drop what needs no import. Add the classes of k3s for orchestr8, and drop our own kinds for another target."""
     manifests = [each for each in manifests if not _is_present_namespace(cluster, each)]
     if any(resource.group == GROUP for resource in cluster.catalogue().resources):
-        return manifests
+        return [*missing_classes(cluster, manifests), *manifests]
     own = [each for each in manifests if each.api_version.startswith(f"{GROUP}/")]
     output.print_warnings(f"skipped {each.kind} {each.name}, which only orchestr8 supports" for each in own)
     return [each for each in manifests if not each.api_version.startswith(f"{GROUP}/")]

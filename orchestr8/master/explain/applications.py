@@ -14,7 +14,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE
-from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.network.ingress import OLD_CLASS, Ingress
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.api.operation import FAILED, operation_command
 from orchestr8.api.pods.pod import Pod
@@ -257,6 +257,9 @@ def _inspect_ingress(view: View, ingress: Ingress, found: _Findings) -> None:
     addresses = ", ".join(each.ip or each.hostname or "" for each in (balancer.ingress if balancer else ()))
     state = f"is served at {addresses}" if addresses else "has no address, because no ingress proxy serves it"
     found.lines.append(f"Ingress {ingress.metadata.name} {state}.")
+    wanted = spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS)
+    if wanted and not addresses and view.stored("IngressClass", "", wanted) is None:
+        found.lines.append(f"Its IngressClass {wanted} does not exist: create it, or change spec.ingressClassName.")
     found.subjects.update(affected_object("Secret", namespace, each.secret_name or "") for each in spec.tls)
     names = _backends(ingress)
     for name in islice(names, _MAX_SERVICES):

@@ -51,6 +51,9 @@ def explain_claim(
         text = f"Claim {name} has no volume yet. A volume is usually provisioned when a pod first uses the claim."
         if claim.status.phase == "Bound":
             text = f"Claim {name} is bound to volume {claim.spec.volume_name}, which orchestr8 does not back up."
+        elif (wanted := claim.spec.storage_class_name) and view.stored("StorageClass", "", wanted) is None:
+            text = f"Claim {name} has no volume, and its StorageClass {wanted} does not exist."
+            text += "\nnext:  orchestr8 get storageclasses  # create that class, or re-create the claim with another"
     else:
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
