@@ -23,6 +23,7 @@ from orchestr8 import limits
 from orchestr8.errors import ConfigError
 from orchestr8.util.addresses import unicast_address
 from orchestr8.util.digits import is_whole_number
+from orchestr8.util.linux import require_linux
 from orchestr8.util.names import host_name, host_port
 from orchestr8.util.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_file
 
@@ -208,6 +209,7 @@ def load_master(
 def _load(
     cls: type[Settings], role: str, path: Path | None, flags: Mapping[str, Any] | None, environ: Mapping[str, str]
 ) -> Settings:
+    require_linux()
     defaults, file = {role: {"name": host_name()}}, path or CONFIG_DIR / f"{role}.toml"
     return load(cls, file, flags or {}, environ, defaults=defaults, required=path is not None)
 

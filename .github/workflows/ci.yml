@@ -98,3 +98,20 @@ jobs:
         run: |
           sudo -H orchestr8 doctor || true
           sudo journalctl --no-pager --lines=300 --unit='orchestr8-*'
+
+  macos:
+    name: Command line on macOS
+    runs-on: macos-15
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Install the wheel without compiling anything
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" wheel --no-deps --wheel-dir dist .
+          "$RUNNER_TEMP/venv/bin/pip" install --only-binary :all: --no-binary pysyncobj dist/*.whl pytest pytest-trio
+      - name: Run the tests that need no cluster
+        run: |
+          "$RUNNER_TEMP/venv/bin/pytest" --noconftest tests/integration/cli/test_macos.py

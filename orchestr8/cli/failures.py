@@ -15,6 +15,7 @@ from orchestr8 import errors
 from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import Invalid, NotFound, Orchestr8Error
+from orchestr8.util.linux import require_linux
 from orchestr8.util.terminal_text import styled
 
 FAILED = 1
@@ -163,7 +164,9 @@ def root_hint() -> str:
 
 
 def require_root(verb: str) -> None:
-    """Raise Failure unless the user is root."""
+    """Raise Failure unless the user is root on Linux."""
+    with reporting_errors(api_hints=False):
+        require_linux()
     if os.geteuid():
         raise Failure(
             f"`orchestr8 {verb}` needs root to manage mounts, networks and Podman pods",

@@ -12,6 +12,7 @@ import re
 import select
 import socket
 import ssl
+import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -179,8 +180,8 @@ def ssl_context(access: Access) -> ssl.SSLContext:
         else:
             context.load_default_certs()
         if access.certificate_pem is not None and access.key_pem is not None:
-            _load_pair(context, access.certificate_pem + b"\n" + access.key_pem)
-    except (ssl.SSLError, UnicodeDecodeError) as error:
+            _load_pair(context, access.certificate_pem, access.key_pem)
+    except (ssl.SSLError, TypeError, ValueError) as error:
         raise ConfigError(f"context {access.context}: invalid certificate or key: {error}") from error
     return context
 
@@ -197,14 +198,25 @@ def was_closed(connection: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
-def _load_pair(context: ssl.SSLContext, pem: bytes) -> None:
-    """Load a certificate and key through a memfd: ``load_cert_chain`` needs a path, and keys must not touch disk."""
-    descriptor = os.memfd_create("client", os.MFD_CLOEXEC)
-    try:
-        os.write(descriptor, pem)
-        context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)
+def _load_pair(context: ssl.SSLContext, certificate_pem: bytes, key_pem: bytes) -> None:
+    """``load_cert_chain`` needs a path, but an unprotected key must not touch the disk."""
+    if sys.platform == "linux":
+        with os.fdopen(os.memfd_create("client", os.MFD_CLOEXEC), "wb", buffering=0) as memory:
+            memory.write(certificate_pem + b"\n" + key_pem)
+            context.load_cert_chain(f"/proc/self/fd/{memory.fileno()}")
+    else:
+        import tempfile
+
+        from cryptography.hazmat.primitives import serialization
+
+        key, password = serialization.load_pem_private_key(key_pem, None), os.urandom(32).hex().encode()
+        encryption = serialization.BestAvailableEncryption(password)
+        encrypted = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
+        # One file may hold both the certificate and the key.
+        certificates = re.findall(rb"-{5}BEGIN CERTIFICATE-{5}[^-]+-{5}END CERTIFICATE-{5}", certificate_pem)
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(b"\n".join((*certificates, encrypted)))
+            context.load_cert_chain(file.name, password=password)
 
 
 def read_kubeconfig(path: Path) -> dict[str, Any]:

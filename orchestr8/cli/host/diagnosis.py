@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import os
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from orchestr8.doctor.report import HostAnswer
 from orchestr8.master.state import lock
 from orchestr8.pki import certificates, files
 from orchestr8.rpc.network import split_address
+from orchestr8.util.linux import require_linux
 from orchestr8.worker import lifecycle
 from orchestr8.worker.agent.masters import link
 
@@ -30,7 +32,7 @@ _Examined = tuple[HostAnswer, list[PortOfHost]]
 
 def roles_here() -> list[str]:
     """Return the roles that this host is set up for, or [] if the user is not root. Raises ConfigError."""
-    if os.geteuid():
+    if os.geteuid() or sys.platform != "linux":
         return []
     directories = {
         "master": local_master_settings(None, None).master.data_dir,
@@ -45,6 +47,7 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     ``roles`` defaults to the host's roles, or to both if it has none. ``masters`` maps names to addresses, if a cluster
     has just reported them.
     """
+    require_linux()
     if os.geteuid():
         hint = f"sudo {suggested_commands.program()} doctor  # or: {suggested_commands.program()} doctor --all"
         raise Failure("only root can check this host", hint, DENIED)

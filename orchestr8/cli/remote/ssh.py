@@ -184,7 +184,7 @@ def can_prompt() -> bool:
 
 def is_this_host(login: Login) -> bool:
     """Return whether the login refers to this host. A login with a port never does, because it may be a tunnel."""
-    if login.port:
+    if login.port or sys.platform != "linux":
         return False
     if login.host.lower() in (host_name(), socket.gethostname().lower()):
         return True

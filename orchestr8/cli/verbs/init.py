@@ -17,6 +17,7 @@ from orchestr8.cli.verbs.join import (
     start_option,
     wants_start,
 )
+from orchestr8.util.linux import require_linux
 
 
 def restore_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -135,6 +136,7 @@ def init(
         from orchestr8 import config as configuration
         from orchestr8.cli.host.first_master import MasterOptions
 
+        require_linux()
         file = config or configuration.CONFIG_DIR / "master.toml"
         # Use the settings of an existing file, or else the defaults.
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()

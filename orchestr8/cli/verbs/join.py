@@ -24,6 +24,7 @@ from orchestr8.cli.objects.files import read_text
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
 from orchestr8.upgrade.systemd import unit_of
+from orchestr8.util.linux import require_linux
 from orchestr8.util.names import host_name, host_port, with_port
 
 if TYPE_CHECKING:
@@ -118,6 +119,7 @@ def join(
     if starts:
         require_root("join")
     with reporting_errors(api_hints=False):
+        require_linux()
         require_writable(directory, drop_in.parent)  # check everything before the token is consumed
         identity = None if force else files.load_identity(directory)
         if identity is not None and setup_marker.unfinished_command(directory.parent) != setup_marker.JOIN:

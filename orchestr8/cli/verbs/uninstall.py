@@ -19,6 +19,7 @@ from orchestr8.cli.failures import Failure, failure, reporting_errors, require_r
 from orchestr8.cli.host import units
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import tree, versions
+from orchestr8.util.linux import require_linux
 
 if TYPE_CHECKING:
     from orchestr8.config import WorkerSettings
@@ -48,6 +49,8 @@ Examples (as root):
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
     """Remove the systemd units, or all of orchestr8, from this host."""
+    with reporting_errors(api_hints=False):
+        require_linux()
     if with_pods and not (purge or everything):
         raise click.UsageError("--pods requires --purge")
     if force and not everything:

@@ -21,6 +21,7 @@ from tests.cluster.dashboard.browser import TMP, Tab, chromium, new_profile
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.identity_provider.laptop import KUBECTL, Laptop, printed_login_arguments
 from tests.support.identity_provider.provider import ACCOUNTS, client, identity_provider, sign_in
+from tests.support.macos import AS_ON_MACOS
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -78,6 +79,7 @@ def laptop(tmp_path):
 
 def test_code_flow_serves_both_clients_and_refreshes_once(master, provider, printed, port, laptop, tab):
     opened = laptop.home / "opened"
+    laptop.environment |= AS_ON_MACOS
     laptop.environment["BROWSER"] = f"sh -c 'echo \"$0\" > {opened}' %s"
     with laptop.logging_in(*printed, f"--port={port}") as url, socket.create_connection(("127.0.0.1", port)):
         until("the browser is opened", lambda: opened.exists() and opened.read_text().strip() == url, holds=bool)
