@@ -240,10 +240,12 @@ async def _manage_memory() -> None:
     Under sustained load, also move the remaining memory into huge pages.
     """
     is_busy, collapse_at = True, trio.current_time() + _IDLE_RELEASE_SECONDS  # starting up does not count as load
+    collector = heap.CycleCollector()
     while True:
         started_seconds = time.process_time()
         await trio.sleep_until(next_tick(_BUSY_RELEASE_SECONDS if is_busy else _IDLE_RELEASE_SECONDS))
         used_seconds = time.process_time() - started_seconds
+        collector.collect_if_due()
         heap.release_free_pages()
         if is_busy and used_seconds > _BUSY_CPU_SECONDS and trio.current_time() >= collapse_at:
             await trio.to_thread.run_sync(huge_pages.collapse_resident_memory)
