@@ -1,7 +1,7 @@
 """The operations on one restic repository, for masters and workers. snapshots.py describes what a backup consists of.
 
 Every method raises ResticFailed, and cancelling it stops restic. Reading takes no lock, so that a restore works on a
-full or read-only target and after a node died while pruning. A concurrent prune can make it fail, but not go wrong.
+full or read-only target and after a node died while pruning. A restore starts again if a prune has moved its data.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ class Restic:
                 arguments = ["restore", snapshot.id, *options, "--target", f"{VIEW_ROOT}/{directory.name}"]
                 async with open_confined_view(directory.parent, writable=True) as view:
                     command = [*arguments, "--verify"] if verify else arguments
-                    left_out = (await self._run(command, on_line=on_line, directory=view)).left_out
+                    left_out = (await _past_prune(lambda: self._run(command, on_line=on_line, directory=view))).left_out
                     if verify and left_out:  # restic skips its own verification after any error
                         await self._compare_files(arguments, view)
             # restic silently drops the attributes that a file system does not support.
@@ -176,7 +176,9 @@ class Restic:
             options = ["--no-lock", "--exclude-xattr", "*", *(f"--include=/{name}" for name in names)]
             async with open_confined_view(directory.parent, writable=True) as view:
                 target = f"{VIEW_ROOT}/{directory.name}"
-                await self._run(["restore", backup_id, *options, "--target", target], directory=view)
+                await _past_prune(
+                    lambda: self._run(["restore", backup_id, *options, "--target", target], directory=view)
+                )
 
     async def dump(self, backup_id: str, name: str, destination: Path) -> None:
         """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
@@ -399,6 +401,16 @@ class _Printed:
             return msgspec.json.decode(self.text, type=kind)
         except msgspec.DecodeError as error:
             raise ResticFailed(f"restic's output is too long or not valid: {error}") from error
+
+
+async def _past_prune(attempt: Callable[[], Awaitable[T]]) -> T:
+    """A prune writes its new index before it deletes any file, so a second attempt finds the data that it has moved."""
+    try:
+        return await attempt()
+    except ResticFailed as error:
+        if "<data/" not in error.message and "<index/" not in error.message:
+            raise
+    return await attempt()
 
 
 def _survey_labels(survey: VolumeSurvey) -> list[str]:

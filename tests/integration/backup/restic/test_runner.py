@@ -9,8 +9,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
 from orchestr8.backup.restic.messages import Repository, Retention
 from orchestr8.backup.restic.output import ResticFailed
+from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.util.trees import remove_tree
 from tests.support.backup.servers import Garage, Server, Sshd
@@ -63,6 +65,28 @@ async def test_files_survive_in_s3_and_plain_restic_restores_them(garage: Garage
     summary = json.loads(garage.plain_restic(repository, "snapshots", "--json", second.id))[0]["summary"]
     assert (summary["files_new"], summary["files_changed"], summary["files_unmodified"]) == (0, 0, 3)
     assert not list((tmp_path / "work/runs").iterdir())
+
+
+async def test_restore_is_repeated_after_a_pack_was_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run_during_prune(invocation, arguments, **options):
+        if arguments[0] != "restore" or hidden:
+            return await run_restic(invocation, arguments, **options)
+        hidden.append(pack := max(tmp_path.glob("target/volumes/a/b/data/*/*"), key=os.path.getsize))
+        moved = pack.rename(tmp_path / "moved")
+        try:
+            return await run_restic(invocation, arguments, **options)
+        finally:
+            moved.rename(pack)
+
+    hidden, data, restored = [], tmp_path / "data", tmp_path / "restored"
+    monkeypatch.setattr("orchestr8.backup.restic.runner.run_restic", run_during_prune)
+    fill(data)
+    for each in (restored, tmp_path / "target" / CLUSTER_REPOSITORY):
+        each.mkdir(parents=True)
+    repository = Repository(address=f"file://{tmp_path}/target", path="volumes/a/b", password="secret")
+    async with open_restic(repository, tmp_path / "work") as restic:
+        await restic.restore((await restic.back_up(data, volume_uid="u")).id, restored)
+    assert hidden and describe(restored) == describe(data)
 
 
 async def test_sftp_checks_the_host_key_and_retention_spares_an_earlier_volume(tmp_path: Path) -> None:
