@@ -38,6 +38,10 @@ class RepositoryLocked(ResticFailed):
     """Another restic process holds a lock, or was killed while it held one."""
 
 
+class RepositoryFileMissing(ResticFailed):
+    """A pack or index could not be loaded, because it is lost or a prune has replaced it."""
+
+
 class _ItemError(msgspec.Struct, frozen=True):
     message: str = ""
 
@@ -73,7 +77,7 @@ class Diagnostics:
         self._secrets = tuple(secrets)
         self._is_live_copy = is_live_copy
         self._lines: collections.deque[str] = collections.deque(maxlen=_LINES_KEPT)
-        self._has_vanished_files = False
+        self._has_vanished_files = self._lacks_repository_file = False
         self._exit_message = ""
         self.left_out = FileNotes()
         self.has_unreadable_files = False
@@ -108,6 +112,7 @@ class Diagnostics:
             return
         elif text.startswith(("Ignoring ", "could not load snapshots")):
             self.has_unreadable_snapshots = True
+        self._lacks_repository_file |= "<data/" in text or "<index/" in text
         for secret in self._secrets:
             text = text.replace(secret, "***")
         text = " ".join("".join(each if each.isprintable() else " " for each in text).split())[:_LINE_CHARS_MAX]
@@ -161,4 +166,5 @@ class Diagnostics:
             advice = ". Check that the server is up, accepts the Secret's ssh-privatekey and matches its known_hosts"
         if _REJECTED_KEYS.search(self.details):
             advice = f". Check {ACCESS_KEY} and {SECRET_KEY}, and that this key may use the bucket"
-        return ResticFailed(f"restic {command} failed: {self.details}{advice}")
+        error = RepositoryFileMissing if self._lacks_repository_file and not self.is_retrying else ResticFailed
+        return error(f"restic {command} failed: {self.details}{advice}")

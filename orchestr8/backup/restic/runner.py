@@ -25,7 +25,13 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
 from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention, TrialReport, WalBase
-from orchestr8.backup.restic.output import RepositoryLocked, RepositoryMissing, ResticFailed, parse_message
+from orchestr8.backup.restic.output import (
+    RepositoryFileMissing,
+    RepositoryLocked,
+    RepositoryMissing,
+    ResticFailed,
+    parse_message,
+)
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
 from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
@@ -407,10 +413,8 @@ async def _past_prune(attempt: Callable[[], Awaitable[T]]) -> T:
     """A prune writes its new index before it deletes any file, so a second attempt finds the data that it has moved."""
     try:
         return await attempt()
-    except ResticFailed as error:
-        if "<data/" not in error.message and "<index/" not in error.message:
-            raise
-    return await attempt()
+    except RepositoryFileMissing:
+        return await attempt()
 
 
 def _survey_labels(survey: VolumeSurvey) -> list[str]:
