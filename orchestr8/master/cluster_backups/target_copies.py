@@ -1,8 +1,9 @@
 """Copies the cluster state to the backup target.
 
 A master uploads the state after each of its own backups. The leader also uploads it as soon as the target changes or
-another volume or image has a backup there, because only a state that knows it can restore it. These extra archives are
-not kept on the master, where they would displace the daily backups.
+another volume or image has a backup there, because only a state that knows it can restore it. It does so after each
+operation too: an earlier state may have stopped workloads, or a version that does not suit the archived database. These
+extra archives are not kept on the master, where they would displace the daily backups.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from contextlib import suppress
 
 import trio
 
+from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.trash_entry import earlier_uids
 from orchestr8.api.storage.volume import PersistentVolume, node_of
@@ -23,6 +25,7 @@ from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
 from orchestr8.backup.restic.messages import Retention
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
 from orchestr8.master.volume_rules.image_backups import read_image_record
 from orchestr8.master.volume_rules.volume_backups import claim_of
@@ -44,8 +47,15 @@ def recovery_digest(view: View) -> str:
     secret = view.stored("Secret", TARGET_KEY.namespace, target.secret)
     volumes = view.derived(frozenset({"PersistentVolume", "PersistentVolumeClaim"}), _backed_up_volumes)
     images = sorted(digest for digest, state in read_image_record(view).images.items() if state.is_backed_up)
-    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes, images)
+    operation = view.derived(frozenset({STORED_KIND}), _last_operation_revision)
+    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes, images, operation)
     return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
+
+
+def _last_operation_revision(view: View) -> int:
+    """Return the revision at which an operation last finished changing something."""
+    ended = (each for each in operations_in(view) if each.is_finished and each.status.committed)
+    return max((int(each.obj.metadata.resource_version or 0) for each in ended), default=0)
 
 
 def _backed_up_volumes(view: View) -> list[tuple[str, str, bool]]:
