@@ -31,5 +31,6 @@ if sys.platform == "linux":
         module = importlib.import_module(name)
         for attribute in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, attribute)
+    importlib.reload(importlib.import_module("tempfile"))  # it has already found O_TMPFILE
     sys.platform = "darwin"
     sys.addaudithook(_hide_files)
