@@ -10,12 +10,14 @@ import trio
 
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.operation import REWIND, Operation, OperationSpec
 from orchestr8.api.storage.trash_entry import UNDELETED_FROM
 from orchestr8.api.storage.volume import PROVISIONED_BY, PROVISIONER
 from orchestr8.master.cluster_backups import target_copies
 from orchestr8.master.cluster_backups.target_copies import recovery_digest
 from orchestr8.master.storage.provisioning.bindings import bound_volume
 from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
+from tests.support.master.status import holding
 from tests.support.store.build import filled
 from tests.support.volumes import objects
 
@@ -32,6 +34,13 @@ def test_deleted_terminating_and_rescued_claims_give_different_digests():
     volume = with_metadata(volume, annotations={PROVISIONED_BY: PROVISIONER, UNDELETED_FROM: "deleted"})
     states = ((), (volume, with_metadata(claim, deletion_timestamp=NOW)), (volume, claim))
     assert len({recovery_digest(filled(TARGET, *each).view()) for each in states}) == 3
+
+
+def test_digest_changes_when_an_operation_ends_and_not_when_it_begins():
+    rewind = Operation.new(ObjectMeta(name="r", namespace="n"), OperationSpec(type=REWIND))
+    states = [(), *((rewind.with_status(committed=True, phase=each).obj,) for each in ("Running", "Succeeded"))]
+    before, during, after = (recovery_digest(holding(TARGET, *each)) for each in states)
+    assert before == during != after
 
 
 async def test_an_upload_that_hangs_ends_when_its_target_is_removed(nursery, monkeypatch, autojump_clock):
