@@ -37,7 +37,7 @@ def missing_classes(cluster: Cluster, manifests: list[Manifest]) -> Iterator[Man
                 if fields := _EQUIVALENTS.get((kind, name)):
                     yield Manifest(manifest.where, {"kind": kind, "metadata": {"name": name}, **fields})
                 else:
-                    fix = f"create it, or use one from `orchestr8 get {kind.lower()}`"
+                    fix = "create it, or use one from `orchestr8 get storageclasses,ingressclasses`"
                     output.print_warnings([f"{manifest.where}: the {kind} {name} does not exist: {fix}"])
             known.add((kind, name))
 

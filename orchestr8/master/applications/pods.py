@@ -16,7 +16,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
-from orchestr8.api.pods.pod import Container, Pod
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
@@ -78,11 +78,6 @@ def newest_pods(view: View, workload: Workload) -> list[Pod]:
 
 def find_loaded_image(view: View, name: str) -> LoadedImage | None:
     return next((each for each in view.list(LoadedImage) if normalize(name) in each.spec.normalized_names), None)
-
-
-def is_from_registry(view: View, container: Container) -> bool:
-    tag = (container.image or "").partition("@")[0]
-    return not (tag.startswith("localhost/") or container.image_pull_policy == "Never" or find_loaded_image(view, tag))
 
 
 def loaded_on(image: LoadedImage) -> set[str]:

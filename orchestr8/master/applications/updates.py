@@ -14,7 +14,7 @@ from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
-from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.followed_images import major_tag_pattern, pinned_images, with_newest, with_seen
 from orchestr8.applications.objects import DeployOptions
@@ -27,7 +27,7 @@ from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.observed import ObservedApplication
-from orchestr8.master.applications.pods import is_from_registry
+from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.drain.window import maintenance_settings, open_since
 from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.route import new_operation, operation_spec
@@ -36,6 +36,7 @@ from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
+from orchestr8.store.view import View
 from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.retries import Backoff
 
@@ -49,6 +50,11 @@ class _UsedTag(NamedTuple):
     pod: Pod | None
     digests: set[str]
     major: str
+
+
+def is_from_registry(view: View, container: Container) -> bool:
+    tag = (container.image or "").partition("@")[0]
+    return not (tag.startswith("localhost/") or container.image_pull_policy == "Never" or find_loaded_image(view, tag))
 
 
 def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:

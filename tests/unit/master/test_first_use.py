@@ -17,7 +17,7 @@ from orchestr8.release.versions import DIRECTORY
 from orchestr8.version import VERSION
 
 # If the master outgrows this, defer the new code or raise the limit. A module costs about 30 KB.
-STARTUP_MODULES_MAX = 940
+STARTUP_MODULES_MAX = 941
 FIRST_USE_MODULES_MAX = 90  # about a tenth of the election timeout
 # These hold the planners, and are reached only through async functions, which load them in a thread.
 LOADED_IN_THREAD = {f"orchestr8.master.applications.{name}" for name in ("preview", "release")}

@@ -21,10 +21,11 @@ from orchestr8.applications.rollback import health_path_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command
 from orchestr8.master.applications.last_served import has_served
-from orchestr8.master.applications.pods import find_workload, is_from_registry, newest_pods
+from orchestr8.master.applications.pods import find_workload, newest_pods
 from orchestr8.master.applications.rehearsal.copy import CopySession
 from orchestr8.master.applications.rehearsal.pages import PageClient
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.updates import is_from_registry
 from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.clones.record import find_copy
