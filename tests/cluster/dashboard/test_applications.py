@@ -107,6 +107,20 @@ def test_change_is_rewound_from_the_timeline(cluster, visit):
 
 
 @pytest.mark.slow
+def test_report_of_a_rehearsal_is_in_the_log_of_its_release(cluster, visit):
+    with space(cluster.api, "rehearsed") as here:
+        deploy = ("deploy", "--name=notes", "--port=8080", "--image", WEB, "-n", here.name)
+        cluster.cli(*deploy)
+        migration = "--release-command=echo column $((6 * 7)) is missing; exit 1"
+        cluster.cli(*deploy, "--rehearse", migration, check=False, timeout_seconds=180)
+        tab = visit("admin", "apps/rehearsed/notes")
+        open_tab(tab, "Releases")
+        row(tab, "Operations", "Failed").get_by_role("button", name="Log of").click()
+        for text in ("Rehearsing the release", "column 42 is missing", "The migration took"):
+            expect(tab.page.get_by_role("dialog")).to_contain_text(text)
+
+
+@pytest.mark.slow
 def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, visit):
     with space(cluster.api, "project") as here:
         here.create(MEMBER_BINDING)
