@@ -13,6 +13,7 @@ import statistics
 import sys
 import time
 
+from orchestr8.api.operation import FINAL_PHASES
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from orchestr8.util.trees import remove_tree
 from tests.cluster.api import until
@@ -38,6 +39,9 @@ from generate_series(0, 15) part) from generate_series(1, {}) n"""
 def _wait_for_backups(db: Databases) -> None:
     def is_settled() -> bool:
         status = json.loads(volume_of(db.space, _CLAIM)["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
+        operations = db.cluster.api.items("/apis/ops.orchestr8.io/v1/operations")
+        if any(each["status"]["phase"] not in FINAL_PHASES for each in operations):  # a prune follows each backup
+            return False
         return "verified" in status and status["last"]["at"] >= status.get("archive", {}).get("baseDueAt", "9")
 
     until("no backup is running", is_settled, holds=bool, seconds=_SECONDS, step=2)
