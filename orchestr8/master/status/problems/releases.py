@@ -53,7 +53,7 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
-    if any(operations_in(view)):
+    if any(operations_in(view)):  # an idle master then never loads that module
         yield from (problem for problem, _ in failed_releases(view))
 
 
