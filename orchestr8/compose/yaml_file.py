@@ -6,7 +6,6 @@ It differs from manifest YAML: ``yes`` and ``no`` are strings, ``<<`` never over
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -29,17 +28,11 @@ class Document:
     replaced: tuple[KeyPath, ...]
 
 
-@functools.cache
-def _composer() -> type[yaml.CSafeLoader]:
-    """The class is defined late, because a master imports this module but rarely needs PyYAML."""
+class _Composer(yaml.CSafeLoader):
+    """Leaves plain scalars untagged, so that they can be distinguished from an explicit ``!!str``."""
 
-    class Composer(yaml.CSafeLoader):
-        """Leaves plain scalars untagged, so that they can be distinguished from an explicit ``!!str``."""
-
-        def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
-            return _TEXT if kind is yaml.ScalarNode and not implicit[0] else ""
-
-    return Composer
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
+        return _TEXT if kind is yaml.ScalarNode and not implicit[0] else ""
 
 
 def documents(text: str) -> Iterator[Document]:
@@ -47,7 +40,7 @@ def documents(text: str) -> Iterator[Document]:
     # This first pass gives better error messages and limits depth and aliases, which composing does not.
     list(yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=lambda _: {}))
     try:
-        nodes = list(yaml.compose_all(text, Loader=_composer()))
+        nodes = list(yaml.compose_all(text, Loader=_Composer))
     except yaml.MarkedYAMLError as error:
         raise YamlError(*yaml_values.explain_error(text, error, _DEPTH)) from error
     for node in nodes:

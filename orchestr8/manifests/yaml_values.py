@@ -10,7 +10,6 @@ process on very deeply nested input, and aliases could expand a few bytes to gig
 
 from __future__ import annotations
 
-import functools
 import math
 import re
 import struct
@@ -194,38 +193,35 @@ def json_number(value: float) -> float:
 def dump(value: Any) -> str:
     """Write unambiguous YAML that is easy to edit. Multi-line strings are written as blocks."""
     text: str = yaml.dump(
-        value, Dumper=_dumper_class(), sort_keys=True, default_flow_style=False, allow_unicode=True, width=_ONE_LINE
+        value, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=_ONE_LINE
     )
     return text
 
 
-@functools.cache
-def _dumper_class() -> type[yaml.CSafeDumper]:
-    """Define the class on first use, because a daemon does not load PyYAML until then."""
+class _Dumper(yaml.CSafeDumper):
+    """Dumper that also quotes strings that only kubectl would misread, such as ``y``, ``1e3`` and ``0o644``."""
 
-    class Dumper(yaml.CSafeDumper):
-        """Dumper that also quotes strings that only kubectl would misread, such as ``y``, ``1e3`` and ``0o644``."""
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
+        tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        if (
+            tag == f"{_CORE}str"
+            and kind is yaml.ScalarNode
+            and implicit[0]
+            and not isinstance(resolve_word(value), str)
+        ):
+            return f"{_CORE}null"  # any tag other than str forces quoting
+        return tag
 
-        def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
-            tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
-            if (
-                tag == f"{_CORE}str"
-                and kind is yaml.ScalarNode
-                and implicit[0]
-                and not isinstance(resolve_word(value), str)
-            ):
-                return f"{_CORE}null"  # any tag other than str forces quoting
-            return tag
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
 
-        def ignore_aliases(self, data: Any) -> bool:
-            return True
 
-    def represent_text(dumper: Dumper, value: str) -> yaml.ScalarNode:
-        is_plain = dumper.resolve(yaml.ScalarNode, value, (True, False)) == f"{_CORE}str"
-        return dumper.represent_scalar(f"{_CORE}str", value, style="|" if "\n" in value else None if is_plain else '"')
+def _represent_text(dumper: _Dumper, value: str) -> yaml.ScalarNode:
+    is_plain = dumper.resolve(yaml.ScalarNode, value, (True, False)) == f"{_CORE}str"
+    return dumper.represent_scalar(f"{_CORE}str", value, style="|" if "\n" in value else None if is_plain else '"')
 
-    Dumper.add_representer(str, represent_text)
-    return Dumper
+
+_Dumper.add_representer(str, _represent_text)
 
 
 class _Reader:

@@ -44,7 +44,6 @@ from orchestr8.master.cluster_backups.route import BackupHandler
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
-from orchestr8.master.first_use import load_used_features
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
@@ -290,7 +289,6 @@ async def serve_master(
                     run_with_restarts, "the update of owners", follow_owner_groups, deps, oidc.logins, OWNER_RECORDS
                 )
             nursery.start_soon(nodes.run)
-            nursery.start_soon(run_with_restarts, "loading features", load_used_features, lambda: store.view().kinds())
             nursery.start_soon(run_with_restarts, "the failover forecast", failover.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)

@@ -31,7 +31,7 @@ AREAS = {
         "integration/rpc integration/pki simulation/cluster cluster/trust cluster/faults/test_versions.py demo "
         "cluster/test_bad_input.py cluster/test_bootstrap.py cluster/test_certificates.py",
     ),
-    "master": Area("master/*.py", "simulation/advice simulation/cluster cluster/test_first_use.py demo"),
+    "master": Area("master/*.py", "simulation/advice simulation/cluster demo"),
     "api": Area(
         "api/access api/admission api/apply api/cel api/custom api/openapi api/patch api/validation api/cluster "
         "master/access master/apiserver master/audit master/policy",

@@ -33,7 +33,6 @@ from orchestr8.cli.host.local_master import (
 from orchestr8.cli.renamed import keep_former_name
 from orchestr8.errors import ConfigError, Orchestr8Error
 from orchestr8.util.code_metadata import discard_code_metadata
-from orchestr8.util.deferred_imports import deferred_imports
 from orchestr8.util.names import host_name
 
 if TYPE_CHECKING:
@@ -272,13 +271,12 @@ def _loading_role() -> Iterator[None]:
     """
     gc.disable()
     try:
-        with deferred_imports():
-            from orchestr8 import config, supervise
+        from orchestr8 import config, supervise
 
-            with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-                discard_code_metadata()  # now, so that the role's code reuses the memory
-                gc.freeze()
-                yield
+        with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
+            discard_code_metadata()  # now, so that the role's code reuses the memory
+            gc.freeze()
+            yield
     finally:
         gc.freeze()
         gc.enable()
@@ -287,10 +285,7 @@ def _loading_role() -> Iterator[None]:
 @contextmanager
 def _loading_master() -> Iterator[None]:
     with _loading_role():
-        from orchestr8.master.first_use import deferred_modules
-
-        with deferred_imports(deferred_modules()):
-            yield
+        yield
         discard_code_metadata()
 
 

@@ -1,0 +1,26 @@
+"""Tests that a daemon does not spend memory on the other role, on the command line or on optional features."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+LOAD_ROLE = """
+import sys, orchestr8.__main__
+from orchestr8.cli.verbs import daemons
+with daemons._loading_role():
+    import orchestr8.{role}.main
+print(*sys.modules)
+"""
+NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.verbs.masters", "orchestr8.cli.cluster"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("role", "unneeded"), [("master", {"dns", "pyrage", "requests"}), ("worker", {"jwt", "pysyncobj"})]
+)
+def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
+    loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
+    assert set(loaded) & (NEVER_AT_STARTUP | unneeded) == set()
