@@ -2,12 +2,28 @@
 
 from __future__ import annotations
 
+import json
+import sys
 from functools import partial
 
 from tests.cluster.api import until
 from tests.cluster.clients.objects import IMAGE
 from tests.cluster.clients.programs import Program
+from tests.cluster.cluster import Cluster
 from tests.support.cluster.streams.attach import start
+
+RESUME_AFTER_TWO_SIZES = """
+import fcntl, glob, os, signal, sys, termios, time
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+signal.alarm(60)
+try:
+    path = next(each for each in glob.glob(f"/proc/{sys.argv[1]}/fd/*") if os.readlink(each).endswith("/ctl"))
+    pipe = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    while int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder) < len("1 25 81 1 24 80 "):
+        time.sleep(0.01)
+finally:
+    os.kill(int(sys.argv[1]), signal.SIGCONT)
+"""
 
 
 def test_run_pipes_stdin_and_shows_output(kubectl: Program, cli: Program) -> None:
@@ -68,3 +84,17 @@ def test_attach_ends_with_the_pod(kubectl: Program) -> None:
         kubectl("delete", "pod", "p", "--wait=false")
         process.stdout.read()
         assert process.wait(30) == 0
+
+
+def test_terminal_gets_the_last_size_although_its_monitor_was_busy(cluster: Cluster, kubectl: Program) -> None:
+    """kubectl first sends a larger size, to make the program redraw. The stopped conmon reads both sizes together."""
+    start(kubectl, "p", "stty -echo; while read line; do stty size; done", stdin=True, tty=True)
+    pod = json.loads(kubectl.out("get", "pod", "p", "-o", "json"))
+    host = cluster.lab[pod["spec"]["nodeName"]]
+    container = pod["status"]["containerStatuses"][0]["containerID"].partition("://")[2]
+    monitor = host.run(["podman", "inspect", "--format={{.State.ConmonPid}}", container]).stdout.strip()
+    host.run(["kill", "-STOP", monitor])
+    resumer = host.popen([sys.executable, "-c", RESUME_AFTER_TWO_SIZES, monitor])
+    with kubectl.at_terminal("attach", "-it", "p") as terminal:
+        assert resumer.wait(90) == 0
+        terminal.types_until("\r", "24 80")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 
 import trio
 
@@ -15,6 +16,7 @@ from orchestr8.rpc.methods import ReplyStream, TypedStream
 from orchestr8.rpc.methods import workers as worker_rpc
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.pods.container_order import find_container
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork, PodPortRefused
@@ -33,6 +35,7 @@ from orchestr8.worker.runtime.base import (
 _ProcessStream = TypedStream[worker_rpc.ProcessOutput, worker_rpc.ProcessInput]
 
 _LAST_OUTPUT_SECONDS = 3.0  # lets a client that piped in a script receive the script's output
+_RESIZE_REPEAT_SECONDS = (0.25, 1.0, 4.0)
 _CHUNK_BYTES = 32 * 1024
 
 
@@ -204,15 +207,43 @@ async def _forward_input(
     session: Attachment, stream: _ProcessStream, ends_with_input: trio.CancelScope | None = None
 ) -> None:
     """Forward input until the master stops sending. A client that disconnects terminates its command."""
-    try:
-        async for message in stream:
-            if message.channel == "stdin":
-                await session.send(message.data)
-            elif message.stdin_closed:
-                await session.send_eof()
-                if ends_with_input is not None:
-                    ends_with_input.relative_deadline = _LAST_OUTPUT_SECONDS
-            elif message.resize:
-                await session.resize(*message.resize)
-    except Orchestr8Error:
-        return  # a closed stream cancels the handler
+    size = _TerminalSize(session)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(size.repeat_changes)
+        with suppress(Orchestr8Error):  # a closed stream cancels the handler
+            async for message in stream:
+                if message.channel == "stdin":
+                    await session.send(message.data)
+                elif message.stdin_closed:
+                    await session.send_eof()
+                    if ends_with_input is not None:
+                        ends_with_input.relative_deadline = _LAST_OUTPUT_SECONDS
+                elif message.resize:
+                    await size.change(message.resize)
+        nursery.cancel_scope.cancel()
+
+
+class _TerminalSize:
+    """Repeats the last size, because conmon 2.1 applies only the first of several sizes that it reads together.
+
+    kubectl sends two sizes when it attaches, and Podman cannot report which one is in effect.
+    """
+
+    def __init__(self, session: Attachment) -> None:
+        self._session, self._changed = session, Wakeup()
+        self._size: tuple[int, int] | None = None
+
+    async def change(self, size: tuple[int, int]) -> None:
+        if self._size is not None:
+            self._changed.set()
+        self._size = size
+        await self._session.resize(*size)
+
+    async def repeat_changes(self) -> None:
+        while True:
+            await self._changed.wait()
+            for seconds in _RESIZE_REPEAT_SECONDS:
+                await trio.sleep(seconds)
+                assert self._size is not None
+                with suppress(Orchestr8Error):  # the output reports the end of the process
+                    await self._session.resize(*self._size)
