@@ -61,6 +61,7 @@ from orchestr8.master.ingress import host_controller
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import controller as gateway
 from orchestr8.master.ingress.gateway import installation
+from orchestr8.master.ingress.proxy import rotation
 from orchestr8.master.operations import controller as operations
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.master.storage.provisioning import (
@@ -222,6 +223,7 @@ def controllers(
         _controller("device-taint-eviction-controller", device_taints, *device_taints.WATCHED_KINDS, pause_seconds=0.5),
         _controller("host-name-controller", host_controller, *host_controller.WATCHED_KINDS, pause_seconds=0.05),
         _controller("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
+        _controller("proxy-rotation-controller", rotation, "ClusterSettings", "Node", "Pod"),
         _controller("gateway-installation-controller", installation, *installation.WATCHED_KINDS),
         _controller("gateway-controller", gateway, *gateway.WATCHED_KINDS, pause_seconds=0.25),
         _controller("resourcequota-controller", resource_quotas, pause_seconds=1.0),

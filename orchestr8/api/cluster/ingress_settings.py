@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import datetime as dt
+import enum
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -17,6 +19,21 @@ HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"  # built by each node from its d
 HAPROXY_FEATURE = "HAProxy"  # declared in the status of a node that has the package
 TEMPLATE_ANNOTATION = "orchestr8.io/ingress-template"  # on a proxy pod: the hash of its template's inputs
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+ROTATION_ANNOTATION = "orchestr8.io/rotation"  # on a proxy pod, if there are trusted proxies
+BALANCER_DELAY = dt.timedelta(seconds=35)  # for a reload and three checks at intervals of 10 s
+BALANCER_CLOSING = dt.timedelta(seconds=15)  # for open requests
+
+
+class Rotation(enum.StrEnum):
+    """A proxy's place in the rotation of an external load balancer."""
+
+    DOWN = "Down"
+    STARTING = "Starting"
+    JOINING = "Joining"
+    IN = "In"
+    LEAVING = "Leaving"
+    CLOSING = "Closing"
+    OUT = "Out"
 
 
 class ExternalAccountBinding(ApiStruct, frozen=True, kw_only=True):

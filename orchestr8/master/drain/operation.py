@@ -18,8 +18,9 @@ from orchestr8.master.controllers.network.api_address import handover_obstacle
 from orchestr8.master.drain import hosts, window
 from orchestr8.master.drain.evictions import check_cordoned, remove_pods
 from orchestr8.master.drain.master_reboot import is_master_turn, reboot_master
-from orchestr8.master.drain.reboot import check_may_reboot, reboot_host, wait_until_safe
+from orchestr8.master.drain.reboot import check_may_reboot, reboot_host, wait_or_time_out, wait_until_safe
 from orchestr8.master.drain.session import DrainSession
+from orchestr8.master.ingress.proxy import rotation
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
 
 _COPIES_POLL_SECONDS = 0.5
@@ -167,6 +168,9 @@ async def _drain(session: DrainSession, name: str) -> None:
     await _wait_for_copies(session, name)
     check_cordoned(session, name)
     await remove_pods(session, name)
+    while obstacle := rotation.drain_obstacle(session.view, name):
+        check_cordoned(session, name)
+        await wait_or_time_out(session, obstacle)
     await _wait_for_copies(session, name)  # the other copy may have failed during the evictions
     while obstacle := handover_obstacle(session.view, name):
         await session.pause(obstacle)

@@ -25,6 +25,7 @@ from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_state import is_active
 from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
+from orchestr8.util.addresses import parse_address, parse_network
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _STATUS_BYTES = len("HTTP/1.1 200")
@@ -57,6 +58,8 @@ async def request_site(deps: FeatureDeps, proxy: Pod, address: str, certificate:
         with trio.fail_after(site_check.RESPONSE_SECONDS):
             async with POD_PORT_FORWARD.open_on(deps.sessions, proxy.spec.node_name or "", params) as tunnel:
                 problem = site_check.OLD_CERTIFICATE
+                if _expects_proxy_header(deps, proxy.status.pod_ip or "127.0.0.1"):
+                    await tunnel.send(b"PROXY UNKNOWN\r\n")
                 stream = trio.SSLStream(PodStream(tunnel), context, server_hostname=url.hostname)
                 await stream.do_handshake()
                 if stream.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(certificate):
@@ -70,3 +73,10 @@ async def request_site(deps: FeatureDeps, proxy: Pod, address: str, certificate:
             return site_check.NEEDS_CLIENT_CERTIFICATE
         return site_check.REFUSES if "inside the pod" in str(error) else problem
     return int(match[1]) if (match := _STATUS_LINE.match(response)) else problem
+
+
+def _expects_proxy_header(deps: FeatureDeps, node_address: str) -> bool:
+    """The trusted network of a load balancer often includes the nodes."""
+    settings = cluster_settings(deps.store.view()).spec.ingress
+    networks = settings.trusted_proxies if settings.proxy_protocol else ()
+    return any(parse_address(node_address) in parse_network(each, strict=False) for each in networks)

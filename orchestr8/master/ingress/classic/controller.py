@@ -13,7 +13,7 @@ from itertools import chain
 import msgspec
 
 from orchestr8.api.cluster.api_settings import HANDOVER_FEATURE
-from orchestr8.api.cluster.ingress_settings import IngressSettings
+from orchestr8.api.cluster.ingress_settings import IngressSettings, Rotation
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
@@ -37,7 +37,7 @@ from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.hosts import hosts, survey
 from orchestr8.master.ingress.gateway.inputs import changes_routes
-from orchestr8.master.ingress.proxy import frontends, node_stops, pods, secret
+from orchestr8.master.ingress.proxy import frontends, node_stops, pods, rotation, secret
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
@@ -132,10 +132,13 @@ def node_routes(view: View) -> Routes | None:
     listeners = node_ports.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
     if not listeners:
         return None
+    phases = rotation.phases(view)
+    # A new generation reloads the proxies, which closes the connections that a TCP load balancer keeps open.
+    closed = sum(each in (Rotation.CLOSING, Rotation.OUT) for each in phases.values())
     return msgspec.structs.replace(
         routes_of(view, listeners),
-        stopping=node_stops.stopping_addresses(chosen_nodes(view)),
-        generation=cluster_settings.cluster_settings(view).status.api.proxy_generation,
+        stopping=node_stops.stopping_addresses(chosen_nodes(view), phases),
+        generation=cluster_settings.cluster_settings(view).status.api.proxy_generation + closed,
     )
 
 

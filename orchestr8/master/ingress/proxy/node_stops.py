@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from orchestr8.api.cluster.ingress_settings import READY_PATH
+from orchestr8.api.cluster.ingress_settings import READY_PATH, Rotation
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.master.ingress.proxy import filters
+from orchestr8.master.ingress.proxy import filters, rotation
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.util.addresses import parse_address
 
 
-def stopping_addresses(nodes: Iterable[Node]) -> tuple[str, ...]:
-    """Return the addresses of the nodes that are cordoned or shutting down, or none if no other node could serve."""
+def stopping_addresses(nodes: Iterable[Node], phases: Mapping[str, Rotation]) -> tuple[str, ...]:
+    """Return the addresses of the nodes that are about to stop, or none if no other node could serve."""
     stopping, has_others = set(), False
     for node in nodes:
-        ready = find_condition(node, "Ready")
-        if not node.spec.unschedulable and (ready is None or ready.reason != "NodeShutdown"):
+        phase = phases.get(node.metadata.name)
+        if not (phase in rotation.FAILING_CHECKS if phase else rotation.is_stopping(node)):
             has_others = has_others or node.is_ready
             continue
         for each in node.status.addresses:

@@ -42,6 +42,7 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.master.controllers.network.api_address import handover_obstacle
 from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.proxy import rotation
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.upgrade import record
 from orchestr8.store.plan import Create, Remove, Write
@@ -119,7 +120,10 @@ def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list
     broken = [pod for pod in stale if not pod.is_ready]
     others_serve = not writes and all(pod.is_ready and not pod.metadata.deletion_timestamp for pod in by_node.values())
     for pod in broken or (_next_to_replace(view, proxy_set, stale, desired) if others_serve else []):
-        if not (proxy_set.host_network and handover_obstacle(view, pod.spec.node_name or "")):
+        if proxy_set.host_network and pod.is_ready and rotation.is_in_use(view, pod.spec.node_name or ""):
+            if not any(rotation.OUTDATED in each.metadata.annotations for each in stale):
+                writes.append(rotation.annotate(pod, {rotation.OUTDATED: "true"}))
+        elif not (proxy_set.host_network and handover_obstacle(view, pod.spec.node_name or "")):
             writes += _removal(pod, _REPLACE_SECONDS)
     return writes
 
@@ -134,7 +138,8 @@ def _next_to_replace(view: View, proxy_set: ProxySet, stale: list[Pod], node_nam
     others = [node for name in node_names if name != announcer and (node := view.get(Node, "", name)) is not None]
     if others and all(node.spec.unschedulable for node in others):  # the address can move once a node is uncordoned
         stale = [pod for pod in stale if pod.spec.node_name != announcer]
-    return sorted(stale, key=lambda pod: pod.spec.node_name == announcer)[:1]
+    leaving = [pod for pod in stale if rotation.OUTDATED in pod.metadata.annotations]
+    return sorted(leaving or stale, key=lambda pod: pod.spec.node_name == announcer)[:1]
 
 
 def haproxy_pod(proxy_set: ProxySet, node: str) -> Pod:
@@ -182,7 +187,8 @@ def haproxy_pod(proxy_set: ProxySet, node: str) -> Pod:
 
 
 def _template_of(pod: Pod) -> str:
-    return pod.metadata.annotations.get(TEMPLATE_ANNOTATION, "")
+    annotations = pod.metadata.annotations
+    return "" if rotation.OUTDATED in annotations else annotations.get(TEMPLATE_ANNOTATION, "")
 
 
 def _removal(pod: Pod, grace_seconds: int | None = None) -> list[Write]:

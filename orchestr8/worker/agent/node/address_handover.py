@@ -7,8 +7,9 @@ from collections.abc import Callable
 
 import trio
 
+from orchestr8.api.cluster import ingress_settings
 from orchestr8.api.cluster.api_settings import CLOSING, CLOSING_SECONDS, MOVING
-from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
+from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT, ROTATION_ANNOTATION, Rotation
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
@@ -20,7 +21,7 @@ _ANNOUNCE_DELAY_SECONDS = 1.0
 _COUNT_SECONDS = 0.5
 _POLL_SECONDS = 0.1
 _MOVE_SECONDS = 10.0  # allows for an election, because the leader may be on the host that shuts down
-_LOAD_BALANCER_SECONDS = 20.0  # for a few failed health checks, and then for open requests
+_LOAD_BALANCER_SECONDS = (ingress_settings.BALANCER_DELAY + ingress_settings.BALANCER_CLOSING).total_seconds()
 
 
 def ingress_ports(assignments: Assignments, node_name: str) -> tuple[ProxyPort, ...]:
@@ -73,7 +74,7 @@ def shutdown_seconds(assignments: Assignments, node_name: str) -> float:
     if not settings.spec.ingress.enabled or len(assignments.nodes()) < 2:
         return 0.0
     if settings.spec.api.address and settings.status.api.accepts_connections(node_name):
-        return _MOVE_SECONDS + CLOSING_SECONDS
+        return max(_MOVE_SECONDS + CLOSING_SECONDS, _load_balancer_seconds(assignments))
     return _load_balancer_seconds(assignments)
 
 
@@ -132,7 +133,9 @@ class HandoverReporter:
 
 
 def _load_balancer_seconds(assignments: Assignments) -> float:
-    return _LOAD_BALANCER_SECONDS if assignments.settings().spec.ingress.trusted_proxies else 0.0
+    own = (pod.metadata for pod in assignments.pods().values() if pod.metadata.namespace == "kube-system")
+    has_left = any(each.annotations.get(ROTATION_ANNOTATION) == Rotation.OUT for each in own)
+    return _LOAD_BALANCER_SECONDS if assignments.settings().spec.ingress.trusted_proxies and not has_left else 0.0
 
 
 def _port_numbers(assignments: Assignments) -> tuple[int, ...]:

@@ -28,12 +28,16 @@ def shop_in_lab(cluster: Cluster) -> Iterator[Shop]:
         cleanup.callback(cluster.cli, "cluster", "unset-address")
         cleanup.callback(cluster.repair)
         shop = Shop(cluster, here, ADDRESS)
-        _create_shared_volume(cluster, here)
-        shop.create_database("--storage-class=shared-db")
-        shop.create_site("local", _BATCH_MILLISECONDS)
+        create_shop(shop)
         cluster.cli("cluster", "set-address", ADDRESS, "--timeout=90s", timeout_seconds=120)
         shop.wait_until_served(*(worker.ip for worker in cluster.workers))
         yield shop
+
+
+def create_shop(shop: Shop) -> None:
+    _create_shared_volume(shop.cluster, shop.space)
+    shop.create_database("--storage-class=shared-db")
+    shop.create_site("local", _BATCH_MILLISECONDS)
 
 
 def do_planned_work(shop: Shop) -> Visitors:

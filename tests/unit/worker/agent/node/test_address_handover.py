@@ -79,7 +79,7 @@ async def test_node_does_not_claim_an_address_that_has_moved_before_its_rules_ar
         (assigned("b", a="Idle"), 0),
         (assigned("a"), 10),  # no other node takes the address
         (assigned("b", a="Closing"), 40),  # the masters stop in the meantime
-        (assigned(trusted=("10.0.5.0/24",)), 20),
+        (assigned(trusted=("10.0.5.0/24",)), 50),
     ],
 )
 async def test_shutdown_waits_for_clients_for_a_bounded_time(autojump_clock, assignments, seconds):
