@@ -26,7 +26,7 @@ from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import Service
-from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, SUCCEEDED, Operation
+from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, REWIND, ROLLBACK, SUCCEEDED, Operation
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
@@ -100,6 +100,8 @@ class ObservedApplication(ApplicationMembers):
             scaled = {e.spec.scale_target_ref.name for e in self.view.list(HorizontalPodAutoscaler, self.namespace)}
             workers = tuple(replace(each, replicas=None) if each.name in scaled else each for each in spec.workers)
             spec = replace(spec, replicas=None if self.name in scaled else spec.replicas, workers=workers)
+            if self._is_stopped_for_now() and (app := find_application(self.view, self.namespace, self.name)):
+                spec = replace(spec, replicas=app.spec.replicas)
         elif self.project:
             service = self.view.get(Service, self.namespace, site)
             port = service.spec.ports[0].target_port if service and service.spec.ports else None
@@ -144,6 +146,12 @@ class ObservedApplication(ApplicationMembers):
             return bool(self.unfinished)
         is_observed = main.status.observed_generation == main.metadata.generation
         return not is_observed or (main.status.replicas or 0) > (main.status.updated_replicas or 0)
+
+    def _is_stopped_for_now(self) -> bool:
+        """The spec must not record that an operation has stopped the pods, or the next edit would keep them stopped."""
+        running = (each for each in self._operations if not each.is_finished)
+        stops = any(each.stopped_deployment == self.name or each.spec.type in (ROLLBACK, REWIND) for each in running)
+        return stops and self.deployment is not None and not self.deployment.spec.replicas
 
     def _version(self) -> str:
         return _version(self.workloads[0].metadata.annotations.get(CHANGE_CAUSE, ""), self.image)

@@ -25,7 +25,7 @@ from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.applications.writing import remove_objects
 from orchestr8.master.operations.requested import OperationRun, is_transient
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
-from orchestr8.master.status.operation_checks import describe_outages
+from orchestr8.master.status.operation_checks import describe_earlier_failures, describe_outages
 from orchestr8.master.storage.rollback import notes
 from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_claims
 
@@ -53,6 +53,8 @@ async def undo_release(run: OperationRun) -> str:
     outages = await describe_outages(run, await repair_command(session, state) if may_have_written else "", hosts)
     if outages and outcome in (_RUNNING_AGAIN, _STILL_RUNNING):
         outcome = "The previous version is in place, but no longer works"
+    elif outcome in (_RUNNING_AGAIN, _STILL_RUNNING) and (failures := await describe_earlier_failures(run, hosts)):
+        outcome += f". {failures}"
     writer = "the release command" if state.runs_command else "the project's jobs"
     data = f"Changes of {writer} to data remain" if has_migrated and state.has_restore_point else ""
     if data and not outages:

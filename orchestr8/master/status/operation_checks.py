@@ -119,6 +119,14 @@ async def describe_outages(run: OperationRun, repair: str, known_hosts: Iterable
     return ". ".join([*sentences, f"To repair it: {outages[0].remedy}"]) if outages else ""
 
 
+async def describe_earlier_failures(run: OperationRun, hosts: Iterable[str]) -> str:
+    """Describe the sites that failed before the operation and still do. It may have added a cause of its own."""
+    served = run.operation.status.served or ServedBefore()
+    results = await _probe_sites(run, sorted(set(hosts) - set(served.hosts))[:_SITES_MAX], _probe_once)
+    failing = (each for each in results.items() if is_server_error(each[1]))
+    return ". ".join(f"The site {host} was already down, and responds with {status}" for host, status in failing)
+
+
 def _check_keeps_repair(view: View, operation: Operation) -> None:
     """A move or an upgrade leaves the restore points with the old volume, where no rollback finds them."""
     spec, namespace = operation.spec, operation.namespace
