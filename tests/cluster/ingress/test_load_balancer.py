@@ -12,6 +12,7 @@ from tests.cluster.api import is_ready, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import PROXIES
+from tests.cluster.lab import registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.cluster.space import Space
@@ -76,6 +77,7 @@ def do_planned_work(shop, visitors):
 def test_planned_work_behind_a_load_balancer_fails_and_repeats_no_request(lab_of):
     with lab_of("m1", "w1", "w2", "lb", registry=True) as lab, Cluster(lab, ["m1"], ["w1", "w2"]) as cluster:
         route(lab, *{*lab.hosts, lab[REGISTRY_HOST]})
+        registry.start(lab)
         cluster.start_masters()
         cluster.start_workers()
         address, now = lab["lb"].ip, dt.datetime.now(dt.UTC)

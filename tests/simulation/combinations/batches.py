@@ -33,7 +33,7 @@ def run_batch(scenarios: Sequence[Scenario]) -> Found:
 
     def fork_for_others(home: Path) -> Scenario:
         nonlocal own
-        saved = shutil.copytree(home, Path(scratch, "home"), symlinks=True)
+        saved, directory = shutil.copytree(home, Path(scratch, "home"), symlinks=True), Path.cwd()
         for scenario in scenarios[:-1]:
             if not (pid := steady.fork()):
                 own = scenario
@@ -41,6 +41,7 @@ def run_batch(scenarios: Sequence[Scenario]) -> Found:
             os.waitpid(pid, 0)
             found.add(pickle.loads(Path(scratch, str(scenario.seed)).read_bytes()))
             shutil.copytree(saved, home, symlinks=True)  # the child has removed it
+            os.chdir(directory)
         return own
 
     with tempfile.TemporaryDirectory() as scratch:
