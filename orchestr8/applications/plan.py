@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from orchestr8.applications.hosts import HostChange
+from orchestr8.applications.hosts import HostChange, ingress_hosts
 from orchestr8.applications.objects import Document
 
 ObjectKey = tuple[str, str]  # a kind and a name
@@ -84,6 +84,12 @@ class ReleasePlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def replaced(self) -> list[Removal]:
         return [*self.stopped, *(each for workload in self.workloads for each in workload.replaces)]
+
+    @property
+    def other_sites(self) -> list[tuple[str, str]]:
+        """Return the name and host of each Ingress that belongs to one workload."""
+        ingresses = (each for own in self.workloads for each in own.objects if each["kind"] == "Ingress")
+        return [(each["metadata"]["name"], ingress_hosts(each)[0]) for each in ingresses]
 
     @property
     def main_key(self) -> ObjectKey:

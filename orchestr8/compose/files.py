@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8.compose import COMPOSE_FILE_NAMES, keys, shapes, yaml_file
+from orchestr8.compose.coolify import dialect
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.compose.variables import interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
@@ -67,6 +68,7 @@ class ProjectFiles:
     def __init__(self, options: Options, here: Scope | None = None) -> None:
         self.unset: set[str] = set()
         self._documents_of: dict[Path, list[Document]] = {}
+        self._text_of: dict[Path, str] = {}
         self._reads = 0
         self._here = here = here or Scope(Path.cwd(), options.environ)
         start = here.path(options.directory or ".")
@@ -81,6 +83,17 @@ class ProjectFiles:
     @property
     def where(self) -> str:
         return ", ".join(map(shown, self._paths))
+
+    def translate_template(self) -> dialect.Template | None:
+        """Call this once, before ``model``. Return None for an ordinary project."""
+        documents, scope = [each.value for path in self._paths for each in self._documents(path)], self.scope
+        text = "\n".join(self._text_of.values())
+        try:
+            found, variables = dialect.translate(documents, text, scope.variables, lambda e: self.exists(scope.path(e)))
+        except ValueError as error:
+            raise ManifestError(self.where, str(error)) from error
+        self.scope = replace(scope, variables=variables)
+        return found and replace(found, directories=[str(scope.path(each)) for each in found.directories])
 
     def model(self) -> Model:
         self._require_files()
@@ -151,7 +164,7 @@ class ProjectFiles:
 
     def _documents(self, path: Path) -> list[Document]:
         if path not in self._documents_of:
-            text = self.read_text(path)
+            text = self._text_of[path] = self.read_text(path)
             try:
                 documents = list(yaml_file.documents(text))
             except YamlError as error:

@@ -11,7 +11,7 @@ import msgspec
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.applications.health import HEALTH_CHECK, unhealthy_after_seconds
-from orchestr8.applications.hosts import HostChange, main_host
+from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host
 from orchestr8.applications.origin import record_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
 from orchestr8.applications.project_request import ProjectDatabase, UpOptions
@@ -23,6 +23,8 @@ from orchestr8.compose.builds import built_services, running_builds, use_images
 from orchestr8.compose.cluster_inputs import ClusterInputs, recreation_times
 from orchestr8.compose.container import is_pulled_at_up, probes
 from orchestr8.compose.convert import ConvertedProject, convert
+from orchestr8.compose.coolify.dialect import Site, Template
+from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
@@ -77,6 +79,7 @@ class ProjectConversion(msgspec.Struct, frozen=True, kw_only=True):
     databases: list[ProjectDatabase]
     routes: list[traefik.TraefikRoute] | None
     route_objects: list[Object]
+    template: Template
 
 
 class ConversionResult(msgspec.Struct, frozen=True):
@@ -105,15 +108,18 @@ class _Converter:
 
     def run(self) -> ProjectConversion:
         written, request = self._written, self._request
-        hosts, frontend = self._choose_frontend() if self._source.up is None else (HostChange(), None)
+        template = written.template or Template()
+        is_served = self._source.up is None or any(each.service in written.services for each in template.sites[:1])
+        hosts, frontend = self._choose_frontend() if is_served else (HostChange(), None)
+        sites = self._name_sites(template, frontend)
         project = self._with_images(frontends.without_proxy_ports(written, frontend) if frontend else written)
         state = recorded_state(project, self._workloads, [each for each in request.live if each["kind"] == CLAIM])
-        converted = self._convert(project, state)
+        converted = self._convert(with_hosts(project, sites), state)
         checks = _declared_checks(written)
         if self._source.up is None:
             checks |= self._use_image_checks(frontend, converted)
             frontends.use_rolling_updates(written, frontend, converted)
-        elif written.settings.hosts and not self._site:
+        elif written.settings.hosts and not (self._site or frontend):
             converted.warnings.append("x-orchestr8.hosts: these names are not served: use `orchestr8 deploy DIR`")
         for *_, workload in converted.services.values():
             record_origin(workload, self._options.origin)
@@ -123,6 +129,11 @@ class _Converter:
         use_release_command(written, converted, main, request.release.release_command)
         routes = None if self._up.docker_host or request.is_copy else self._find_routes(project, converted)
         owners = {name: owner for owner, group in converted.pods.items() for name in group.members}
+        for site in template.sites[1:]:
+            if site.host != "" and site.service in owners and (frontend or self._site):
+                other = frontends.Frontend(sites[site], site.service, site.port)
+                added = frontends.frontend_objects(written, converted, other, self._options.namespace, site.name)
+                converted.services[owners[site.service]][:0] = added
         return ProjectConversion(
             objects=converted,
             where=written.where,
@@ -137,6 +148,7 @@ class _Converter:
             databases=use_databases(written, converted, main),
             routes=routes,
             route_objects=traefik.route_objects(project.name, routes, owners) if routes else [],
+            template=template,
         )
 
     def _choose_frontend(self) -> tuple[HostChange, frontends.Frontend | None]:
@@ -149,6 +161,15 @@ class _Converter:
         if not self._request.is_copy and (self._source.service or self._options.port):
             raise ConfigError("with a Compose file, --service and --port require --host")
         return hosts, None
+
+    def _name_sites(self, template: Template, frontend: frontends.Frontend | None) -> dict[Site, str]:
+        known = (
+            [frontend.host] if frontend else [*ingress_hosts(self._site.get("Ingress")), *self._written.settings.hosts]
+        )
+        if template.sites and not known and not self._request.is_copy:
+            name = template.sites[0].name
+            raise ConfigError(f"the template needs a host name: deploy it with one, or set SERVICE_FQDN_{name} in .env")
+        return site_hosts(self._written, next(iter(known), "localhost"), is_copy=self._request.is_copy)
 
     def _main_service(self) -> str:
         """Return the main service without choosing a frontend, or "" if there is no obvious one."""

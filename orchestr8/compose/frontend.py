@@ -62,15 +62,15 @@ def with_file_hosts(change: HostChange, settings: ProjectSettings, live: Object 
 
 def choose_frontend(project: Project, host: str, service: str, port: int | None, live: Object | None) -> Frontend:
     """Complete the user's choice from the ``live`` Service of an earlier run, or from the file. Raises BadRequest."""
-    earlier = backend_of(live)
-    if not (service := service or earlier):
+    earlier, sites = backend_of(live), project.template.sites if project.template else []
+    if not (service := service or earlier or (sites[0].service if sites else "")):
         listening = [name for name, each in project.services.items() if _tcp_ports(each)] or list(project.services)
         on_http = [name for name in listening if any(map(uses_proxy_port, project.services[name].get("ports", ())))]
         candidates = on_http or [name for name in listening if "build" in project.services[name]] or listening
         service = candidates[0] if len(candidates) == 1 else ""
     if service not in project.services:
         raise BadRequest(f"specify the service for {host} with --service: one of {', '.join(project.services)}")
-    declared = _tcp_ports(project.services[service])
+    declared = _declared_ports(project, service)
     if port is None and live and service == earlier and annotation(live, _DECLARED) == str(declared):
         port = live["spec"]["ports"][0]["targetPort"]
     if port is None and len(declared) != 1:
@@ -124,16 +124,18 @@ def use_rolling_updates(project: Project, frontend: Frontend | None, conversion:
 
 
 def frontend_objects(
-    project: Project, conversion: ConvertedProject, frontend: Frontend, namespace: str
+    project: Project, conversion: ConvertedProject, frontend: Frontend, namespace: str, site: str = ""
 ) -> list[Object]:
     """Return the frontend's Service, NetworkPolicy and Ingress.
 
-    They have no service label, so `compose up` leaves them alone and `compose down` deletes them.
+    They have no service label, so `compose up` leaves them alone and `compose down` deletes them. Those of a
+    template's additional ``site`` belong to their service.
     """
-    name, own = ingress_name(project.name), labels(project.name)
+    name = ingress_name(f"{project.name}-{site}" if site else project.name)
+    own = labels(project.name, frontend.service if site else "")
     selector = labels(project.name, _pod_owner(conversion, frontend.service))
     ports = [{"name": PORT_NAME, "port": PROXY_PORTS[0], "protocol": "TCP", "targetPort": frontend.port}]
-    declared = str(_tcp_ports(project.services[frontend.service]))
+    declared = str(_declared_ports(project, frontend.service))
     # The proxies use their nodes' addresses, which no pod selector matches.
     allowed = [{"ports": [{"port": frontend.port, "protocol": "TCP"}]}]
     service = new_object("Service", name, own, spec={"selector": selector, "ports": ports})
@@ -162,6 +164,11 @@ def updated_object(new: Object, live: Object | None, hosts: HostChange) -> Objec
 
 def _pod_owner(conversion: ConvertedProject, service: str) -> str:
     return next(owner for owner, group in conversion.pods.items() if service in group.members)
+
+
+def _declared_ports(project: Project, service: str) -> list[int]:
+    sites = project.template.sites if project.template else []
+    return [each.port for each in sites if each.service == service][:1] or _tcp_ports(project.services[service])
 
 
 def _tcp_ports(service: Service) -> list[int]:

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8.applications.project_request import ProjectSettings
+from orchestr8.compose.coolify.dialect import Template
+from orchestr8.compose.coolify.generated import GENERATED
 from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
 from orchestr8.compose.settings import SETTINGS_KEY, read_settings
 from orchestr8.compose.shapes import KeyProblem
@@ -45,6 +47,7 @@ class Project:
     unset_variables: tuple[str, ...]
     all_secrets: Mapping[str, Model]  # including those that only builds use
     settings: ProjectSettings = field(default_factory=ProjectSettings)
+    template: Template | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +67,7 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
 
 
 def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequence[str] = ()) -> Project:
-    model = files.model()
+    template, model = files.translate_template(), files.model()
     profiles = profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
     written = model.get("services", {})
     containers = {each["container_name"]: name for name, each in written.items() if "container_name" in each}
@@ -73,11 +76,14 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
         order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
         services = {name: _with_files_read(everything[name], files) for name in order}
         used: dict[str, Any] = {section: _used(section, model, services) for section in _SECTIONS}
-        used["settings"] = read_settings(model.get(SETTINGS_KEY, {}), everything, services)
+        hosts = [each.host for each in template.sites[:1] if each.host] if template else []
+        used["settings"] = read_settings({"hosts": hosts} | model.get(SETTINGS_KEY, {}), everything, services)
+        if template and (empty := sorted(filter(GENERATED.fullmatch, files.unset))):
+            raise KeyProblem(empty[0], "a generated value is available only in the template itself: use it there")
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
     unset = tuple(sorted(files.unset))
-    used["all_secrets"] = model.get("secrets", {})
+    used |= {"all_secrets": model.get("secrets", {}), "template": template}
     return Project(files.name, files.scope.directory, files.where, services, everything, **used, unset_variables=unset)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from orchestr8.api.pods.confinement import is_namespaced_sysctl
 from orchestr8.api.well_known import DOCKER_OPTIONS, FILL_FROM_IMAGE
 from orchestr8.compose import container, workloads
+from orchestr8.compose.coolify.references import with_secret_references, with_secrets_in_variables
 from orchestr8.compose.networking import Networking
 from orchestr8.compose.objects import SHARED_BY, Notes, Object, filled, labels, object_name
 from orchestr8.compose.pods import PodGroup
@@ -33,7 +34,9 @@ def pod_template(
     pod_labels, annotations, options = labels(project.name, group.owner), dict[str, str](), {}
     for name in group.members:
         service, storage, notes = project.services[name], storages[name], all_notes.below(f"services.{name}")
+        service = with_secrets_in_variables(project, service, notes) if project.template else service
         main = container.container(project.name, name, service, notes)
+        main = with_secret_references(project, main) if project.template else main
         main |= filled(envFrom=storage.env_from, ports=networkings[name].container_ports, volumeMounts=storage.mounts)
         own = {
             "containers": [main],

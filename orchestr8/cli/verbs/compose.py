@@ -27,6 +27,8 @@ from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
 from orchestr8.compose.builds import built_services
+from orchestr8.compose.coolify.generated import new_secrets
+from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST
 from orchestr8.compose.live import service_of, services_in
@@ -308,7 +310,13 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
     with reporting_errors():
         project = load(_options(), services)
         node = "" if bind_node in (None, converter.NO_NODE) else str(bind_node)
-        conversion = converter.convert(project, BindSources(node, read_local))
+        hosts = site_hosts(project, next(iter(project.settings.hosts), "localhost"))
+        conversion = converter.convert(with_hosts(project, hosts), BindSources(node, read_local))
+    if project.template:
+        conversion.keys.extend(new_secrets(project.name, project.template.secrets, {}, os.urandom(32)))
+        output.print_warnings(
+            ["each conversion of a template has new passwords, and only `up` or `deploy` serves its sites"]
+        )
     output.print_warnings(conversion.warnings)
     if waiting := [f"services.{name}.depends_on" for name, each in project.services.items() if each["depends_on"]]:
         output.print_warnings([f"{', '.join(waiting)}: `apply` ignores the start order; only `compose up` honours it"])

@@ -12,6 +12,8 @@ from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.applications.release_request import release_command_of
 from orchestr8.applications.restore_point import choose_restore_point
 from orchestr8.applications.update import writable_volumes
+from orchestr8.compose.coolify.generated import GENERATED_FOR
+from orchestr8.errors import Conflict
 from orchestr8.master.applications import command, followers, rollout
 from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
@@ -38,7 +40,15 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     plan = await planner.prepare(session)
     checked = await check_release(planner, plan)
     if request.project is not None:
+        for name, host in plan.other_sites:
+            await ReleaseSites(session, name).check(HostChange(host))
+        inputs, sites = planner.inputs, ReleaseSites(session, planner.inputs.ingress)
         await sites.open(session, plan.hosts)
+    if checked.restored and any(GENERATED_FOR in each["metadata"].get("labels", ()) for each in plan.files):
+        raise Conflict(
+            "new passwords would not open the restored data: set the earlier SERVICE_* values, or restore both "
+            f"with `orchestr8 rollback app/{session.name} -n {session.namespace}`"
+        )
     restarted = [each.key for each in plan.workloads if checked.changes_pods(each.key)]
     runs_command, stops_pods = await _check_command(session, checked)
     for key in restarted:

@@ -75,7 +75,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         if (key := object_key(step.object)) in plan.applied:
             step.object["metadata"]["namespace"] = namespace
             step.object = step.object if form == "release" else with_last_applied(step.object)
-        elif key[0] == "Secret" and request.application.image:  # its values could end up in a CI log
+        elif key[0] == "Secret" and (request.application.image or step.object.get("immutable")):  # keep it out of logs
             step.object = {field: value for field, value in step.object.items() if field != "data"}
         if form != "release" or call.request.query.flag("diff"):
             # An update includes the defaults, so that they do not appear in its diff.

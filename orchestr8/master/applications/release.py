@@ -19,7 +19,7 @@ from orchestr8.api.well_known import BROKEN_BY_MIGRATION, RESTART_POLICY
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.followers import updated_follower
-from orchestr8.applications.hosts import ingress_hosts, removes_host
+from orchestr8.applications.hosts import HostChange, ingress_hosts, removes_host
 from orchestr8.applications.objects import Document, main_container
 from orchestr8.applications.plan import ObjectKey, PlannedWorkload, ReleasePlan, object_key
 from orchestr8.applications.release_request import ReleaseResult
@@ -228,6 +228,11 @@ class _Release:
         added = {
             host: (await sites.wait_until_served(session, host))[0] for host in state.hosts.served if host not in known
         }
+        for name, host in state.project.other_sites if state.project else ():
+            if ("Ingress", name) in state.created or state.is_new_site or state.find_previous("Ingress", name):
+                await (other := ReleaseSites(session, name)).check(HostChange(host))
+                added[host], server_error = await other.wait_until_served(session, host)
+                session.warn(*filter(None, [server_error]))
         report, server_error = await sites.wait_until_served(session, sites.host)
         session.warn(*report["problems"][state.ingress])
         if server_error and state.changes_pods and (probe is None or probe.tcp_socket is not None):

@@ -29,7 +29,7 @@ from orchestr8.compose.from_docker.images import DOCKER_STOPPED, imports_name
 from orchestr8.compose.from_docker.traefik import ROUTE_LABEL
 from orchestr8.compose.inputs_digest import digest_of, recorded_key
 from orchestr8.compose.live import annotation
-from orchestr8.compose.objects import PROJECT_LABEL, label_value, object_name
+from orchestr8.compose.objects import PROJECT_LABEL, ingress_name, label_value, object_name
 from orchestr8.compose.update import ProjectUpdate, is_outdated_job
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.applying import apply_object, naming_object
@@ -38,6 +38,7 @@ from orchestr8.master.applications.planners import project_checks
 from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.planners.conversion import convert_project
 from orchestr8.master.applications.planners.database import with_databases
+from orchestr8.master.applications.planners.generated_secrets import missing_secrets
 from orchestr8.master.applications.planners.project_images import ImageFindings, ProjectImages, describe_unsaved_data
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.rollout import wait_for_held_requests
@@ -68,10 +69,13 @@ class ProjectPlanner(Planner):
         self._asked = await self._conversion_request(source)
         conversion = await self._convert()
         self.where = conversion.where
+        if conversion.site:  # `compose up` serves a site only for a template
+            self.inputs = replace(self.inputs, ingress=ingress_name(source.name))
         if conversion.routes is not None:
             self._live |= await _list_labelled(api, _ROUTE_KINDS, f"{ROUTE_LABEL}={object_name(source.name)}")
         if session is not None and session.checkout is not None:
-            check_pushed_hosts(api.view, api.namespace, rerouted_hosts(conversion.route_objects, self._live))
+            routes = [*conversion.route_objects, *conversion.objects.objects]
+            check_pushed_hosts(api.view, api.namespace, rerouted_hosts(routes, self._live))
         self.inputs = replace(self.inputs, outdated_imports=conversion.outdated_imports, project=ReleasePlan())
         if session is not None and up.only_pull:
             await (await ProjectImages.read(session, source.name, conversion.objects)).pull(
@@ -101,7 +105,10 @@ class ProjectPlanner(Planner):
         )
         current = await self.plan()
         project_checks.check_databases(api.namespace, current, self._live)
-        return replace(current, files=plan.files, live=self._live | current.live)
+        secrets = await missing_secrets(
+            api, source.name, conversion.template.secrets, self._live.values(), self.inputs.secret("generated values")
+        )
+        return replace(current, files=[*secrets, *plan.files], live=self._live | current.live)
 
     async def plan(self) -> ReleasePlan:
         plan = self.inputs.project

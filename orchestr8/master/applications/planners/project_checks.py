@@ -11,7 +11,7 @@ from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.objects import DATABASE_URL, DeployOptions, Document
 from orchestr8.applications.origin import check_same_origin, recorded_origin
-from orchestr8.applications.plan import ObjectKey, ReleasePlan
+from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan
 from orchestr8.applications.site_check import check_host_is_free
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose.convert import ConvertedProject, ExternalObject
@@ -41,6 +41,10 @@ async def check_conversion(api: RequesterApi, conversion: ProjectConversion, liv
     for external in conversion.objects.externals:
         await _check_external(api, external)
     _check_nodes(api.view, conversion.objects)
+    pods = (each["spec"]["template"]["spec"] for key, each in live.items() if key[0] in WORKLOAD_KINDS)
+    for path in (volume.get("hostPath", {}).get("path") for each in pods for volume in each.get("volumes", ())):
+        if path in conversion.template.directories:
+            raise Conflict(f"an empty volume would replace {path}: write that absolute path, or add `x-coolify: false`")
     own = {name for kind, name in live if kind == "Ingress"}
     for route in (each for each in conversion.routes or () if each.ingress_name not in own):
         report = await read_host_report(api, route.host)

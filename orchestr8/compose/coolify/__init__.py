@@ -1,0 +1,1 @@
+"""The Compose dialect of Coolify's service templates (docs/reference/compose.md)."""

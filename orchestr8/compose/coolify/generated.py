@@ -1,0 +1,53 @@
+"""Generate the passwords, users and keys of a template. Pure.
+
+Each value has an immutable Secret without the project's label, so no release, rollback or deletion changes it.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+import string
+from collections.abc import Iterator, Mapping
+
+from orchestr8.compose.objects import Object, label_value, new_object, object_name
+
+GENERATED = re.compile(
+    r"SERVICE_(PASSWORD(?:WITHSYMBOLS)?|(?:LOWERCASE)?USER|(?:REAL)?BASE64|HEX|SUPABASEANON|SUPABASESERVICE)"
+    r"(?:_(32|64|128))?_\w+"
+)
+GENERATED_FOR, VALUE_KEY, SIGNING_KEY = "compose.orchestr8.io/generated-for", "value", "SERVICE_PASSWORD_JWT"
+_SUPABASE_ROLES = {"SUPABASEANON": "anon", "SUPABASESERVICE": "service_role"}
+_YEAR_2100 = 4_102_444_800
+
+
+def secret_name(project: str, variable: str) -> str:
+    return object_name(project, variable)
+
+
+def new_secrets(project: str, given: Mapping[str, str], stored: Mapping[str, str], seed: bytes) -> Iterator[Object]:
+    """Yield a Secret for each variable that is not stored yet, with its given value or else a new one."""
+    known = dict(stored)
+    for variable in sorted(given.keys() - stored.keys()):  # the signing key comes before the tokens
+        known[variable] = given[variable] or _generate(variable, seed, known)
+        data = {VALUE_KEY: base64.b64encode(known[variable].encode()).decode()}
+        labels = {} if given[variable] else {GENERATED_FOR: label_value(project)}
+        yield new_object("Secret", secret_name(project, variable), labels, immutable=True, data=data)
+
+
+def _generate(variable: str, seed: bytes, known: Mapping[str, str]) -> str:
+    match = GENERATED.fullmatch(variable)
+    assert match is not None
+    kind, length = match[1], int(match[2] or 32)
+    random = hashlib.shake_256(seed + variable.encode()).digest(length)
+    if kind in _SUPABASE_ROLES:
+        import jwt  # slow to import, and few templates need it
+
+        return jwt.encode({"iss": "supabase", "role": _SUPABASE_ROLES[kind], "exp": _YEAR_2100}, known[SIGNING_KEY])
+    if kind in ("REALBASE64", "HEX"):
+        return random.hex()[:length] if kind == "HEX" else base64.b64encode(random).decode()
+    if kind.endswith("USER"):  # valid as an unquoted SQL identifier
+        return "".join(string.ascii_lowercase[each % 26] for each in random[:16])
+    text = "".join((string.ascii_letters + string.digits)[each % 62] for each in random)
+    return f"{text[:-2]}-." if kind == "PASSWORDWITHSYMBOLS" else text  # symbols that are safe in a URL and a shell
