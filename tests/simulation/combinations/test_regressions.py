@@ -30,6 +30,7 @@ SCENARIOS = [
     "seed=300016 copy=25; 0s move db; 17w deploy shop breaks; 13w delete-pod db",  # a migration meets a restart
     "seed=904 copy=2 shop=command; 0s scale shop 0 20 app; 8s deploy shop crash",  # an undo stops a started service
     "seed=1 copy=2; 0s scale db 0 5; 1s clone keep",  # a clone does not say that its database is stopped
+    "seed=1 copy=2; 0s edit db; 0s cordon w1 5",  # an edit and a cordon pass their checks together
     # an edit keeps the zero replicas of a migration
     "seed=1 copy=2; 0s deploy shop adds; 4s deploy shop adds; 2s apply-app shop adds",
 ]

@@ -55,12 +55,24 @@ def check_no_restart(view: View, old: Node, node: Node) -> None:
             )
 
 
+def checked_objects(view: View, old: object, new: object) -> list[Node] | list[Deployment]:
+    """Return what must not change before the write, or an edit and a cordon could both pass their checks."""
+    if isinstance(old, Node) and isinstance(new, Node) and (added := repelling_taints(new) - repelling_taints(old)):
+        return [each for each in view.list(Deployment) if _find_obstacle(view, each, new, added)]
+    if isinstance(old, Deployment) and isinstance(new, Deployment) and old.spec != new.spec and _is_guarded(new):
+        return [node for pod in _outdated_pods(view, new) if (node := view.get(Node, "", pod.spec.node_name or ""))]
+    return []
+
+
+def _is_guarded(deployment: Deployment) -> bool:
+    is_own = not deployment.metadata.labels.keys().isdisjoint((APPLICATION_LABEL, DATABASE_LABEL))
+    return is_own and deployment.spec.strategy is not None and deployment.spec.strategy.type == "Recreate"
+
+
 def _find_obstacle(view: View, deployment: Deployment, node: Node, taints: Iterable[Taint]) -> Taint | None:
     """Return one of the node's taints that would leave a guarded Deployment without a new pod."""
     spec, template = deployment.spec, deployment.spec.template.spec
-    if deployment.metadata.labels.keys().isdisjoint((APPLICATION_LABEL, DATABASE_LABEL)):
-        return None
-    if not spec.replicas or spec.strategy is None or spec.strategy.type != "Recreate" or template.node_name:
+    if not _is_guarded(deployment) or not spec.replicas or template.node_name:
         return None
     taint = min((each for each in taints if not tolerates(template.tolerations, each)), key=str, default=None)
     return taint if taint and is_pinned(view, Pod(metadata=deployment.metadata, spec=template), [node]) else None

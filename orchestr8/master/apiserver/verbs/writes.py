@@ -17,6 +17,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, NotFound, Orchestr8Error, TooManyRequests
+from orchestr8.master.apiserver.admission.pinned_workloads import checked_objects
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import RulesTooSlow, run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError
@@ -176,8 +177,9 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
                 return _unwritten(current, old, new)
         else:
             write = Delete(stored.key) if to_store is None else Put(stored.key, await encode_object(to_store))
+            compares = (Compare(stored.key, stored.revision), *map(unchanged, checked_objects(view, old, new)))
             try:
-                result = await _propose(deps, target, author, charge, (Compare(stored.key, stored.revision),), write)
+                result = await _propose(deps, target, author, charge, compares, write)
                 if isinstance(new, Removed):
                     return Written(old, current.json, gone=True)
                 return _written(deps, target.kind, stored.key, new, result.revision)
