@@ -94,12 +94,14 @@ def _services(document: Object) -> list[tuple[str, Object]]:
 
 def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[str, str]) -> list[Site]:
     main_port, found = int(header[1]) if (header := _HEADER_PORT.search(text)) else 0, []
+    unclaimed = 0 if any(each.endswith(f"_{main_port}") for each in re.findall(r"SERVICE_\w+", text)) else main_port
     hosts = {match[2]: _read_host(name, value) for name, value in given.items() if (match := SITE.fullmatch(name))}
     for name, service in services:
         environment = values.pairs(service.get("environment"))
         for match in filter(None, map(SITE.fullmatch, environment if isinstance(environment, dict) else ())):
             checked = _CHECKED_PORT.findall(str(service.get("healthcheck")))
-            port = int(match[3] or (not found and main_port) or next(iter(checked), 80))
+            port = int(match[3] or unclaimed or next(iter(checked), 80))
+            unclaimed = 0 if port == main_port else unclaimed
             found.append((Site(match[2], name, port, hosts.get(match[2])), str(environment[match[0]])))
     sites: dict[str, Site] = {}
     for site, path in sorted(found, key=lambda each: each[0].port != main_port):

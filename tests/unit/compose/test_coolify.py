@@ -1,0 +1,104 @@
+"""Tests of Coolify's dialect. The templates here are our own."""
+
+from __future__ import annotations
+
+import base64
+import re
+
+import jwt
+import pytest
+
+from orchestr8.compose.convert import convert
+from orchestr8.compose.coolify.generated import new_secrets
+from orchestr8.compose.coolify.references import site_hosts
+from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
+from orchestr8.manifests.manifest_text import ManifestError
+
+HEADER = "# slogan: Notes.\n# port: 3000\n"
+
+
+def load(fields, head=HEADER, variables=""):
+    return load_pasted("notes", f"{head}services: {{web: {{image: web, {fields}}}}}", variables)
+
+
+def generate(*variables, seed=b"seed"):
+    secrets = new_secrets("notes", dict.fromkeys(variables, ""), {}, seed)
+    return [base64.b64decode(each["data"]["value"]).decode() for each in secrets]
+
+
+@pytest.mark.parametrize(
+    ("written", "head", "variables", "value"),
+    [
+        ("$SERVICE_PASSWORD_DB", "", "SERVICE_PASSWORD_DB=mine", "mine"),
+        ("${SERVICE_PASSWORD_DB:-default}", "", "", "default"),
+        ("$$SERVICE_PASSWORD_DB", "", "", "$SERVICE_PASSWORD_DB"),
+        ("$SERVICE_USER_NAME$SERVICE_URL_API", "", "", ""),
+        ("$SERVICE_PASSWORD_DB", f"{HEADER}x-coolify: false\n", "", ""),
+    ],
+)
+def test_an_ordinary_file_keeps_its_meaning(written, head, variables, value):
+    project = load(f"environment: ['A={written}', SERVICE_URL_API]", head, variables)
+    assert project.template is None and project.services["web"]["environment"] == {"A": value}
+    with pytest.raises(ManifestError, match="not in the top-level volumes"):
+        load(f"environment: ['A={written}'], volumes: ['data:/data']", head, variables)
+
+
+@pytest.mark.parametrize("head", [HEADER, "", "\ufeff" + HEADER.replace("\n", "\r\n")])
+def test_a_password_is_a_reference_that_precedes_its_use(head):
+    converted = convert(load("environment: ['A=$$(x):$SERVICE_PASSWORD_DB'], volumes: ['d:/d']", head), NO_BIND_SOURCES)
+    source = {"secretKeyRef": {"name": "notes-service-password-db", "key": "value"}}
+    assert converted.containers["web"]["env"] == [
+        {"name": "SERVICE_PASSWORD_DB", "valueFrom": source},
+        {"name": "A", "value": "$$(x):$(SERVICE_PASSWORD_DB)"},
+    ]
+    assert [each["metadata"]["name"] for each in converted.claims] == ["d"]
+
+
+def test_defaults_apply_to_every_use():
+    project = load("environment: [A=$DB/$SIZE, 'B=${DB:-notes}', 'C=${SIZE:?5}', 'D=${OWN-x}']", variables="OWN=y")
+    assert project.services["web"]["environment"] == {"A": "notes/5", "B": "notes", "C": "5", "D": "y"}
+
+
+def test_sites_get_ports_and_host_names():
+    keys = "environment: [SERVICE_URL_MAIL_8025, SERVICE_FQDN_WEB_3000, SERVICE_URL_API]"
+    project = load(keys, variables="SERVICE_URL_API=https://API.test/")
+    for is_copy, api in ((False, "api.test"), (True, "api.a.test")):
+        hosts = [(site.port, host) for site, host in site_hosts(project, "a.test", is_copy=is_copy).items()]
+        assert hosts == [(3000, "a.test"), (8025, "mail.a.test"), (80, api)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "variables", "reason"),
+    [
+        ("labels: [a=$SERVICE_PASSWORD_DB]", "", "labels: not supported: SERVICE_PASSWORD_DB"),
+        ("environment: [A]", "A=$SERVICE_PASSWORD_DB", "only in the template itself"),
+        ("environment: ['A=${KEY:?}']", "", "KEY must be set"),
+        ("environment: [SERVICE_URL_A]", 'SERVICE_FQDN_A=a"b', "host name in SERVICE_FQDN_A"),
+        ("environment: [SERVICE_URL_A_1=/a, SERVICE_URL_A_2=/b]", "", "cannot share a site"),
+        ("environment: 5, volumes: [{content: x}], configs: 3", "", "environment"),
+    ],
+)
+def test_refusals_name_the_reason(fields, variables, reason):
+    with pytest.raises(ManifestError, match=reason):
+        convert(load(fields, variables=variables), NO_BIND_SOURCES)
+
+
+@pytest.mark.parametrize(
+    ("kind", "pattern"),
+    [
+        ("PASSWORD", r"\w{32}"),
+        ("PASSWORD_64", r"\w{64}"),
+        ("USER", "[a-z]{16}"),
+        ("BASE64_128", r"\w{128}"),
+        ("REALBASE64", r"[\w+/]{43}="),
+        ("HEX_64", "[0-9a-f]{64}"),
+    ],
+)
+def test_values_have_their_form_and_differ(kind, pattern):
+    values = {*generate(f"SERVICE_{kind}_A", f"SERVICE_{kind}_B"), *generate(f"SERVICE_{kind}_A", seed=b"other")}
+    assert len(values) == 3 and all(re.fullmatch(pattern, each) for each in values)
+
+
+def test_a_supabase_token_is_signed_with_the_generated_key():
+    key, token = generate(*load("environment: [A=$SERVICE_SUPABASEANON_KEY]").template.secrets)
+    assert jwt.decode(token, key, ["HS256"])["role"] == "anon"
