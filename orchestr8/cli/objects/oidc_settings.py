@@ -24,6 +24,7 @@ class IssuerOptions(NamedTuple):
     groups_prefix: str | None
     required_claims: tuple[str, ...]
     scopes: tuple[str, ...]
+    tokens_only: bool | None = None
 
 
 def issuers_by_url(settings: Settings) -> dict[str, Any]:
@@ -70,7 +71,7 @@ def set_issuer(settings: Settings, url: str, options: IssuerOptions) -> Settings
         entry["claimValidationRules"] = [*map(_parse_required_claim, options.required_claims), *expressions]
     if options.scopes:
         login["scopes"] = " ".join(options.scopes).replace(",", " ").split()
-    return {"jwt": list(entries.values()), "login": login}
+    return {"jwt": list(entries.values()), "login": settings["login"] if options.tokens_only else login}
 
 
 def replace_issuers(settings: Settings, entries: list[Any]) -> Settings:

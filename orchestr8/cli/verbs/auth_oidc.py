@@ -73,6 +73,7 @@ Examples:
 @click.option(
     "-f", "--filename", "text", type=read_text, metavar="FILE", help="AuthenticationConfiguration with all providers."
 )
+@click.option("--tokens-only", is_flag=True, default=None, help="Keep the provider for logins; use this for CI.")
 @click.option("--skip-check", is_flag=True, help="Save the settings without contacting the provider.")
 @with_cluster
 def set_provider(
@@ -99,7 +100,7 @@ def set_provider(
         _set_issuer(cluster, url, IssuerOptions(**options), secret, admin_groups, skip_check)
     else:
         raise BadRequest("specify either an issuer URL with its options, or only -f FILE")
-    for line in login_instructions(cluster):
+    for line in () if options["tokens_only"] else login_instructions(cluster):
         echo(line)
 
 
@@ -167,6 +168,8 @@ def _set_issuer(
     admin_groups: tuple[str, ...],
     skip_check: bool,
 ) -> None:
+    if options.tokens_only and (secret is not None or options.scopes):
+        raise BadRequest("--client-secret-file and --scope apply to logins, so omit them or --tokens-only")
     old, name = _read_settings(cluster), _object_name(url)
     new = oidc_settings.set_issuer(old, url, options)
     if secret is not None:
@@ -190,7 +193,7 @@ def _set_issuer(
         echo(f"members of {', '.join(groups)} are cluster administrators (clusterrolebinding {name})")
     elif old_entry is None:
         echo("users need a role: repeat the command with --admin-group, or see `orchestr8 create rolebinding --help`")
-    if old_entry is None:
+    if old_entry is None and not options.tokens_only:
         for other in issuers_by_url(old):
             output.print_warnings([f"{other} is still accepted: to remove it, run `orchestr8 auth oidc unset {other}`"])
 

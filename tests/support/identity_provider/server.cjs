@@ -25,6 +25,14 @@ const provider = new Provider(issuer, {
 provider.on("grant.success", (context) => fs.appendFileSync("grants", `${context.oidc.params.grant_type}\n`));
 provider.on("server_error", (_context, error) => console.error(error));
 provider.use(async (context, next) => {
+  if (context.path === "/ci-token") {
+    // Like GitHub's ACTIONS_ID_TOKEN_REQUEST_URL, for the job whose account is the bearer token.
+    const token = new provider.IdToken({}, { client: await provider.Client.find(context.query.audience) });
+    const claims = settings().accounts[context.get("authorization").split(" ")[1]];
+    for (const [name, value] of Object.entries(claims)) token.set(name, value);
+    context.body = { value: await token.issue({ use: "idtoken" }) };
+    return;
+  }
   await next();
   if (typeof context.body === "string") context.body = context.body.replace(/@import url\(.*?\);/g, ""); // web fonts
 });
