@@ -34,7 +34,7 @@ PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2
 TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
                  openssh-client tinyproxy-bin microsocks postgresql knot redis-server ruby-kubeclient \
-                 dnf rpm createrepo-c gnupg libpq-dev
+                 dnf rpm createrepo-c gnupg libpq-dev jq
 VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdebstrap debian-archive-keyring e2fsprogs \
                openssh-client iproute2 busybox-static curl zstd gcc libc6-dev
 BENCH_PACKAGES := wrk etcd-server
@@ -210,6 +210,11 @@ newest-libraries: venv
 .tmp/django: | venv
 	@rm -rf $@.new && $(BIN)/pip install -q --disable-pip-version-check --no-deps --target $@.new \
 	  django==5.2.7 asgiref==3.9.1 sqlparse==0.5.3 psycopg2-binary==2.9.10 gunicorn==23.0.0 packaging==25.0 && mv $@.new $@
+
+.PHONY: starter-projects
+starter-projects: venv
+	@.ci/packages mmdebstrap debian-archive-keyring
+	@$(BIN)/python -m tests.support.cluster.starter_projects
 
 .tmp/haproxy-%: | venv
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@

@@ -112,7 +112,7 @@ SYSTEM = (
         slow_setup=("previous-root", "newest-libraries"),
     ),
     Part("masters", 20, tests=("tests/cluster",), ignored=_OWN_CLUSTERS, marker="three_masters"),
-    Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django",)),
+    Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django", "starter-projects")),
     Part("faults", 20, tests=_cluster("faults", "raft", "runtime"), niceness=-8),
     Part("clients", 15, tests=_cluster("clients"), marker=_ONE_MASTER),
     Part("dashboard", 15, tests=_cluster("dashboard"), marker=_ONE_MASTER),

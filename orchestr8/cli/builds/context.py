@@ -36,14 +36,14 @@ class BuildContext:
         candidates = [directory / each for each in ([dockerfile] if dockerfile else DOCKERFILE_NAMES)]
         if (found := next(filter(Path.is_file, candidates), None)) is None:
             raise Failure(f"cannot build {directory}: {candidates[0]} does not exist", "create it, or correct the path")
-        self.dockerfile = _read_text(found)
+        self.dockerfile = read_text(found)
         ignore_files = [
             *(Path(f"{found}{each}") for each in IGNORE_FILE_NAMES),
             *(directory / each for each in IGNORE_FILE_NAMES),
         ]
         ignore_file = next(filter(Path.is_file, ignore_files), None)
         self._ignore_name = ignore_file.name if ignore_file else ".dockerignore"
-        self._rules = IgnoreRules(_read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
+        self._rules = IgnoreRules(read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
         self.entries: list[tarfile.TarInfo] = []
         self._digest, total_bytes = "", 0
         for entry in self._walk():
@@ -168,7 +168,7 @@ def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes]) -> bytes |
     return digest.digest()
 
 
-def _read_text(path: Path) -> str:
+def read_text(path: Path) -> str:
     if path.stat().st_size > limits.DOCKERFILE_BYTES:
         raise BadRequest(f"{path} is larger than {limits.DOCKERFILE_BYTES >> 10} KiB")
     try:

@@ -31,13 +31,14 @@ from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
 from orchestr8.cli.deployment.lookup import ApplicationLookup, directory_name, is_project
 from orchestr8.cli.deployment.origin import commit_id, directory_origin
 from orchestr8.cli.deployment.source_options import remembered_options, upload_source
+from orchestr8.cli.deployment.starter import ensure_dockerfile, with_procfile
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.cli.sources import default_source_name
 from orchestr8.compose.objects import object_name
 
-_BUILD_OPTIONS = ("build_arg", "build_secret", "target")
+_BUILD_OPTIONS = ("build_arg", "build_secret", "target", "write_dockerfile")
 _BRANCH_OPTIONS = ("branch", "path", "secret", "previews", "max_previews")
 _REMOVABLE = ("release_command", "dockerfile", "target", "service")
 _REMOVABLE_FROM_BRANCH = ("branch", "path", "secret", "previews")
@@ -119,6 +120,9 @@ Examples:
 @click.option("--ignore-rehearsal", is_flag=True, help="Release this version even if its rehearsal fails.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
+@click.option(
+    "--write-dockerfile", is_flag=True, help="If DIR has none, write one for Python, Node.js or static files."
+)
 @click.option("--build-arg", multiple=True, metavar="NAME=VALUE", help="Set an ARG of the Dockerfile.")
 @click.option(
     "--build-secret",
@@ -230,6 +234,9 @@ def _deploy_directory(
         cluster, directory_name(directory), origin, options | {"env_file": env_files}, wait_seconds
     )
     build = _build_request(request.application.name, directory, options)
+    if options["dockerfile"] in (None, "", "Dockerfile"):
+        ensure_dockerfile(directory, is_confirmed=options["write_dockerfile"], dry_run=sender.is_dry)
+        request = with_procfile(request, directory, app.spec.workers if app else ())
     source = upload_source(directory, origin, options, build.name)
     request = replace(request, source=source, change_cause=describe_commit(directory))
     deploy_application(cluster, sender, request, build, options["deleted_data"])
@@ -238,7 +245,7 @@ def _deploy_directory(
 def _deploy_branch(
     cluster: Cluster, sender: ChangeSender, url: str, options: dict[str, Any], wait_seconds: float
 ) -> None:
-    _refuse(options, ("image", "local", "min_age"), "a git URL, which the cluster builds")
+    _refuse(options, ("image", "local", "min_age", "write_dockerfile"), "a git URL, which the cluster builds")
     if sender.is_dry:
         raise click.UsageError("--dry-run does not apply to a git URL: preview a checkout with `orchestr8 deploy DIR`")
     every = options["every"] and int(duration_seconds(options["every"]))

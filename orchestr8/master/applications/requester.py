@@ -8,7 +8,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.applications.objects import Document
+from orchestr8.applications.objects import Document, SpecEdit
 from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.objects import object_name
@@ -118,7 +118,7 @@ def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> R
     name = object_name(request.project.name) if request.project and request.project.name else request.application.name
     if not call.may(Attributes("update", "apps", "deployments", namespace=namespace, name=name)):
         call.require(Attributes("create", "apps", "deployments", namespace=namespace))
-    if request.application.edit is not None:
+    if (edit := request.application.edit) and not (edit.workers and edit == SpecEdit(workers=edit.workers)):
         raise BadRequest("application.edit: edit the Application instead")
     if request.images:
         raise BadRequest("images: set updates.everySeconds instead")
