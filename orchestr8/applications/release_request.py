@@ -23,12 +23,7 @@ from orchestr8.applications.hosts import HostChange, host_warnings
 from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, check_application, set_annotation
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, UpOptions
 from orchestr8.applications.rehearsal_options import record_rehearsal
-from orchestr8.applications.update import (
-    CLAIM,
-    change_warnings,
-    desired_objects,
-    main_container,
-)
+from orchestr8.applications.update import CLAIM, change_warnings, desired_objects, main_container
 from orchestr8.applications.variables import variable_warnings
 from orchestr8.errors import BadRequest
 

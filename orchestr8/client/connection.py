@@ -28,11 +28,7 @@ class Connection:
     """A connection for sequential requests, without retries. Raises one of LOST if it breaks."""
 
     def __init__(
-        self,
-        stream: anyio.abc.ByteStream,
-        host: str,
-        token: str | None = None,
-        headers: Iterable[tuple[str, str]] = (),
+        self, stream: anyio.abc.ByteStream, host: str, token: str | None = None, headers: Iterable[tuple[str, str]] = ()
     ) -> None:
         self._stream = stream
         self._http = HttpClientConnection(stream.send, self._receive)

@@ -102,8 +102,7 @@ def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
         if not image:
             image, policy = default_image(project, name), "never"
         notes.warn(
-            "build",
-            f"images are not built unless you run `orchestr8 compose up --build`; the service uses {image}",
+            "build", f"images are not built unless you run `orchestr8 compose up --build`; the service uses {image}"
         )
     try:
         image_names.complete(image or "")

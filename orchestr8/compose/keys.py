@@ -205,9 +205,7 @@ SERVICE: Shape = {
     "ipc": text,
     # network
     "ports": ListOf(
-        _PORT,
-        values.ports,
-        lambda port: tuple(port.get(key) for key in ("host_ip", "published", "target", "protocol")),
+        _PORT, values.ports, lambda port: tuple(port.get(key) for key in ("host_ip", "published", "target", "protocol"))
     ),
     "expose": _TEXTS,
     "networks": Short(

@@ -150,12 +150,7 @@ def controllers(
             trust=settings.trust,
         ),
         _controller(
-            "token-controller",
-            service_account_tokens,
-            "Secret",
-            "ServiceAccount",
-            trust=settings.trust,
-            names=names,
+            "token-controller", service_account_tokens, "Secret", "ServiceAccount", trust=settings.trust, names=names
         ),
         _controller("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
         _controller("overlay-controller", overlay_mode, "Node", "ClusterSettings"),

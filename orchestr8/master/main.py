@@ -401,8 +401,7 @@ def _api_deps(
         replaced_fn=store.why_replaced,
         quorum_fn=lambda: report.has_quorum(store.status()),
         staleness_fn=lambda: Staleness(
-            store.node_id,
-            report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
+            store.node_id, report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now())
         ),
         audit=context.audit,
         ask_master_host=reboots.ask,

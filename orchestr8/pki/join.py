@@ -216,10 +216,7 @@ def master_identity(
 
 
 async def renew_when_due(
-    identity: TlsIdentity,
-    renew: Callable[[TlsIdentity], Awaitable[TlsIdentity]],
-    clock: Clock,
-    source: random.Random,
+    identity: TlsIdentity, renew: Callable[[TlsIdentity], Awaitable[TlsIdentity]], clock: Clock, source: random.Random
 ) -> None:
     """Renew ``identity`` whenever it is due, forever.
 

@@ -25,12 +25,7 @@ _REQUEST_ID_WITHIN_BYTES = 64  # the request id, which starts like the restore i
 
 
 def refusal(
-    command: bytes,
-    suspended: str,
-    full: str,
-    level: int,
-    missing: str = "",
-    paused_for: Collection[str] = (),
+    command: bytes, suspended: str, full: str, level: int, missing: str = "", paused_for: Collection[str] = ()
 ) -> Result | None:
     """Return the rejection of an encoded command, or None if it may be proposed.
 

@@ -143,11 +143,7 @@ def check_policy_binding(errors: FieldErrors, binding: ValidatingAdmissionPolicy
     for index, action in enumerate(spec.validation_actions):
         errors.one_of(f"spec.validationActions[{index}]", action, ("Audit", "Deny", "Warn"), optional=False)
     if {"Deny", "Warn"} <= set(spec.validation_actions):
-        errors.invalid(
-            "spec.validationActions",
-            list(spec.validation_actions),
-            "must not contain both Deny and Warn",
-        )
+        errors.invalid("spec.validationActions", list(spec.validation_actions), "must not contain both Deny and Warn")
 
 
 def check_scope(

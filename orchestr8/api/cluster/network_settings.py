@@ -139,12 +139,7 @@ def check_network(errors: FieldErrors, network: NetworkSettings, path: str) -> N
         errors, f"{path}.podCIDRv6", network.pod_cidr_v6, 8, _NODE_PREFIX_V6, "each node needs a /64 from this range"
     )
     _check_range(
-        errors,
-        f"{path}.serviceCIDRv6",
-        network.service_cidr_v6,
-        _SERVICE_PREFIX_V6_MIN,
-        126,
-        "as in Kubernetes",
+        errors, f"{path}.serviceCIDRv6", network.service_cidr_v6, _SERVICE_PREFIX_V6_MIN, 126, "as in Kubernetes"
     )
     for index, text in enumerate(network.external_ip_ranges):
         if problem := syntax.network(text):

@@ -39,11 +39,7 @@ KINDS: tuple[Kind, ...] = (
         short_names=("sa",),
         subresources=(
             Subresource(
-                name="token",
-                kind="TokenRequest",
-                group="authentication.k8s.io",
-                cls=TokenRequest,
-                verbs=("create",),
+                name="token", kind="TokenRequest", group="authentication.k8s.io", cls=TokenRequest, verbs=("create",)
             ),
         ),
         level=0,

@@ -99,9 +99,7 @@ def _resized_containers(old: tuple[Container, ...], new: tuple[Container, ...]) 
     named = {container.name: container for container in new}
     return tuple(
         msgspec.structs.replace(
-            container,
-            resources=named[container.name].resources,
-            resize_policy=named[container.name].resize_policy,
+            container, resources=named[container.name].resources, resize_policy=named[container.name].resize_policy
         )
         if container.name in named
         else container

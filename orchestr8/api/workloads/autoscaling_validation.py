@@ -50,9 +50,7 @@ def scaling_rules(behavior: HorizontalPodAutoscalerBehavior | None) -> tuple[HPA
     behavior = behavior or HorizontalPodAutoscalerBehavior()
     up = fill(behavior.scale_up or HPAScalingRules(), select_policy="Max", stabilization_window_seconds=0)
     down = fill(
-        behavior.scale_down or HPAScalingRules(),
-        select_policy="Max",
-        stabilization_window_seconds=_STABLE_DOWN_SECONDS,
+        behavior.scale_down or HPAScalingRules(), select_policy="Max", stabilization_window_seconds=_STABLE_DOWN_SECONDS
     )
     if not up.policies:
         up = change(up, policies=(_FOUR_MORE, _DOUBLE))

@@ -39,9 +39,7 @@ def check_selected_template(
         # An invalid selector has already been reported, and matches nothing.
         if len(errors.causes) == causes_before and not from_object(selector).matches(template.metadata.labels):
             errors.invalid(
-                "spec.template.metadata.labels",
-                template.metadata.labels,
-                "`selector` does not match template `labels`",
+                "spec.template.metadata.labels", template.metadata.labels, "`selector` does not match template `labels`"
             )
     existing = {volume.name for volume in template.spec.volumes}
     added = tuple(Volume(name=name, empty_dir=EmptyDirVolumeSource()) for name in claimed if name not in existing)

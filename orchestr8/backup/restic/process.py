@@ -16,9 +16,7 @@ from orchestr8 import limits
 from orchestr8.backup.restic.output import Diagnostics, ResticFailed
 from orchestr8.backup.restic.program import Invocation
 from orchestr8.util.async_programs import RunningProgram, open_program
-from orchestr8.util.confinement import (
-    ConfinedView,
-)
+from orchestr8.util.confinement import ConfinedView
 from orchestr8.util.programs import ProgramTimeout
 
 RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes

@@ -11,21 +11,13 @@ from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, main_container
 from orchestr8.applications.plan import object_key
-from orchestr8.applications.release_request import (
-    ReleaseRequest,
-    check_request,
-)
-from orchestr8.applications.update import (
-    object_names,
-)
+from orchestr8.applications.release_request import ReleaseRequest, check_request
+from orchestr8.applications.update import object_names
 from orchestr8.cli.app_releases import find_releasing_master, preview_release, run_release
 from orchestr8.cli.builds.images import BuildRequest, build_image, prepare_image
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.branch import warn_if_following
-from orchestr8.cli.deployment.deleted_data import (
-    IGNORE,
-    release_asking_about_data,
-)
+from orchestr8.cli.deployment.deleted_data import IGNORE, release_asking_about_data
 from orchestr8.cli.deployment.env_files import with_remembered_env_files
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.source_options import store_arguments

@@ -12,11 +12,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.applications import read_application
-from orchestr8.cli.objects.rollouts import (
-    PodProblemFinder,
-    rollout_progress,
-    with_problem,
-)
+from orchestr8.cli.objects.rollouts import PodProblemFinder, rollout_progress, with_problem
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 

@@ -26,11 +26,7 @@ Examples:
   orchestr8 api-resources --verbs=list --namespaced=true -o name
 """,
 )
-@click.option(
-    "--api-group",
-    metavar="GROUP",
-    help='Show only resources in this API group. Use "" for the core group.',
-)
+@click.option("--api-group", metavar="GROUP", help='Show only resources in this API group. Use "" for the core group.')
 @click.option(
     "--namespaced",
     type=click.BOOL,

@@ -175,9 +175,7 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
     path = f"{_PATH}/{what}" if file is None else _upload(cluster, file)
     output.print_warnings(_volume_changes(cluster, path, body))
     if not yes:
-        confirm(
-            f"This replaces all objects in the cluster with those in {what}. Later changes will be lost. Continue?",
-        )
+        confirm(f"This replaces all objects in the cluster with those in {what}. Later changes will be lost. Continue?")
     try:
         done = run_operation(cluster, f"{path}/restore", body)
     except Conflict as error:

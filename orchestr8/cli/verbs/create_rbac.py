@@ -57,13 +57,7 @@ def role(
 )
 @click.argument("name")
 @_with_rule_options
-@click.option(
-    "--non-resource-url",
-    "urls",
-    multiple=True,
-    metavar="PATHS",
-    help="Non-resource URLs, such as /healthz.",
-)
+@click.option("--non-resource-url", "urls", multiple=True, metavar="PATHS", help="Non-resource URLs, such as /healthz.")
 @click.option("--aggregation-rule", metavar="LABELS", help="Include the rules of all ClusterRoles with these labels.")
 def clusterrole(
     cluster: Cluster,

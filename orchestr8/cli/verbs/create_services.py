@@ -34,11 +34,7 @@ def service() -> None:
 @creates("clusterip", "service clusterip web --tcp=80:8080\nservice clusterip db --clusterip=None")
 @click.argument("name")
 @_tcp
-@click.option(
-    "--clusterip",
-    metavar="ADDRESS",
-    help="Cluster IP to use, or None for a headless Service.",
-)
+@click.option("--clusterip", metavar="ADDRESS", help="Cluster IP to use, or None for a headless Service.")
 def cluster_ip(cluster: Cluster, name: str, tcp: tuple[str, ...], clusterip: str | None) -> Document:
     """Create a Service with a cluster-internal IP address."""
     return _service(name, "ClusterIP", tcp, needs_port=clusterip != "None", clusterIP=clusterip)

@@ -19,12 +19,7 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, adoption, first_master, installation, roles, setup_marker, units
 from orchestr8.cli.host.firewall.ports import offer_to_open
 from orchestr8.cli.host.first_master import ADDRESS_REQUIRED, EarlierSetup, MasterOptions, detect_address
-from orchestr8.cli.verbs.join import (
-    DROP_IN,
-    add_worker_to_master,
-    start_advice,
-    write_own_kubeconfig,
-)
+from orchestr8.cli.verbs.join import DROP_IN, add_worker_to_master, start_advice, write_own_kubeconfig
 from orchestr8.cli.verbs.token import create_token, member_line
 from orchestr8.config import MasterSettings
 from orchestr8.pki import ca, files
@@ -80,12 +75,7 @@ def create_cluster(options: MasterOptions, existing: MasterSettings, members: tu
                 adoption.stop_up()
             with_tokens = options.with_tokens and not others
             _start(
-                settings,
-                address,
-                public_address,
-                also_worker=also_worker,
-                with_tokens=with_tokens,
-                restart=is_changed,
+                settings, address, public_address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed
             )
         else:
             foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")

@@ -35,10 +35,7 @@ from orchestr8.master.builds.permission import check_may_build, check_untrusted_
 from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
-from orchestr8.master.sources.followed import (
-    check_same_kind,
-    served_hosts,
-)
+from orchestr8.master.sources.followed import check_same_kind, served_hosts
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
 from orchestr8.master.sources.pushed_hosts import check_pushed_hosts
 from orchestr8.master.sources.reader import guard_for

@@ -27,12 +27,7 @@ from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.sources import record
-from orchestr8.master.sources.followed import (
-    check_same_kind,
-    is_deployed,
-    is_project,
-    served_hosts,
-)
+from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.sources.route import store_source

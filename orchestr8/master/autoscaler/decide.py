@@ -47,12 +47,7 @@ _READY = ("ReadyForNewScale", "recommended size matches current size")
 
 
 def decide(
-    view: View,
-    key: Key,
-    now: Moment,
-    usage: Mapping[str, NodeUsage],
-    history: ScalingHistory,
-    answers: AdapterAnswers,
+    view: View, key: Key, now: Moment, usage: Mapping[str, NodeUsage], history: ScalingHistory, answers: AdapterAnswers
 ) -> tuple[Plan, ScalingHistory]:
     """Return the plan, and the history for the next reconcile.
 

@@ -35,11 +35,7 @@ from orchestr8.util.names import NameGenerator, is_generated_for
 
 
 async def fetch_newest(
-    repository: Repository,
-    keys: Sequence[RecoveryKey],
-    directory: Path,
-    now: dt.datetime,
-    warn: Callable[[str], None],
+    repository: Repository, keys: Sequence[RecoveryKey], directory: Path, now: dt.datetime, warn: Callable[[str], None]
 ) -> Path:
     """Download the newest archive that passes verification into ``directory``."""
     file = directory / STATE_FILE

@@ -44,14 +44,7 @@ _PATH_CHARS_MAX = 1_024
 _DEVICE_RESOURCES_MAX = 256
 # A node must not be able to set the labels that users rely on to keep pods off it.
 _RESERVED_DOMAINS = ("kubernetes.io", "k8s.io", "orchestr8.io")
-_ALLOWED_RESERVED = frozenset(
-    {
-        *_PLATFORM_LABELS,
-        ZONE_LABEL,
-        REGION_LABEL,
-        INSTANCE_TYPE_LABEL,
-    }
-)
+_ALLOWED_RESERVED = frozenset({*_PLATFORM_LABELS, ZONE_LABEL, REGION_LABEL, INSTANCE_TYPE_LABEL})
 
 
 def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid: str) -> Node:
@@ -76,9 +69,7 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
     metadata_before = existing.metadata
     kept = {key: value for key, value in metadata_before.annotations.items() if key != AWAITS_HOST}
     metadata = msgspec.structs.replace(
-        metadata_before,
-        labels={**metadata_before.labels, **own},
-        annotations={**kept, **annotations},
+        metadata_before, labels={**metadata_before.labels, **own}, annotations={**kept, **annotations}
     )
     return _with_report(msgspec.structs.replace(existing, metadata=metadata), sent.status, now)
 

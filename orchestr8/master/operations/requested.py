@@ -40,15 +40,7 @@ from orchestr8.api.operation import (
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.error_boundary import raising
-from orchestr8.errors import (
-    Cause,
-    Conflict,
-    Forbidden,
-    OlderWorker,
-    Orchestr8Error,
-    OutcomeUnknown,
-    Unavailable,
-)
+from orchestr8.errors import Cause, Conflict, Forbidden, OlderWorker, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import (
     access_unchanged_step,

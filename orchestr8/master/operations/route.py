@@ -23,15 +23,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.object import with_content
 from orchestr8.api.meta import ObjectMeta, Status
 from orchestr8.api.operation import PENDING, STORED_KIND, SUCCEEDED, Operation, OperationFailure, OperationSpec
-from orchestr8.errors import (
-    BadRequest,
-    Conflict,
-    Expired,
-    NotFound,
-    OlderMasters,
-    Orchestr8Error,
-    OutcomeUnknown,
-)
+from orchestr8.errors import BadRequest, Conflict, Expired, NotFound, OlderMasters, Orchestr8Error, OutcomeUnknown
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import describe_lost_access
 from orchestr8.master.access.operation_requests import (

@@ -71,9 +71,7 @@ def spend_disruption(view: View, pod: Pod, now: datetime) -> tuple[PodDisruption
             if status.disruptions_allowed == 0:
                 raise _eviction_error(budget, status)
             remaining = msgspec.structs.replace(
-                status,
-                current_healthy=status.current_healthy - 1,
-                disruptions_allowed=status.disruptions_allowed - 1,
+                status, current_healthy=status.current_healthy - 1, disruptions_allowed=status.disruptions_allowed - 1
             )
             spent.append(msgspec.structs.replace(budget, status=_with_allowed_condition(remaining, "", now)))
         elif budget.spec.unhealthy_pod_eviction_policy != ALWAYS_ALLOW and (

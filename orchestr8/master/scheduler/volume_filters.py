@@ -9,13 +9,7 @@ from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.volume import TopologySelectorTerm
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult, free_storage_bytes, short_size
-from orchestr8.master.scheduler.info import (
-    NodeAllocation,
-    NodeInfo,
-    NodeRequirements,
-    PodFamily,
-    UnboundClaim,
-)
+from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequirements, PodFamily, UnboundClaim
 
 _INSUFFICIENT_STORAGE = "node(s) did not have enough free storage"
 

@@ -20,12 +20,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.replication import REPLICATION
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
-from orchestr8.master.scheduler.info import (
-    NO_VOLUME_REQUIREMENTS,
-    CsiVolume,
-    UnboundClaim,
-    VolumeRequirements,
-)
+from orchestr8.master.scheduler.info import NO_VOLUME_REQUIREMENTS, CsiVolume, UnboundClaim, VolumeRequirements
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.space import second_copy_node
 from orchestr8.store.command import Key

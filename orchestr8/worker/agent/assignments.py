@@ -321,9 +321,7 @@ class AssignmentStore:
         self._assignments = self._assignments.accept(message)
         for (kind, namespace, name), why in self._assignments.undecodable.items():
             get_logger().error(
-                "cannot decode an object; keeping its previous version",
-                object=f"{kind} {namespace}/{name}",
-                why=why,
+                "cannot decode an object; keeping its previous version", object=f"{kind} {namespace}/{name}", why=why
             )
         if self._assignments.pending is None:
             self._unsaved.set()

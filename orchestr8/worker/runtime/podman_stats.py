@@ -91,8 +91,7 @@ def _storage(paths: _ContainerPaths) -> ContainerStorage:
     logs = (entry for entry in log.parent.glob(f"{glob.escape(log.name)}*")) if paths.log else ()
     inodes = {(stat.st_dev, stat.st_ino): stat.st_blocks * BLOCK_BYTES for stat in _stats(logs)}
     return ContainerStorage(
-        writable_bytes=disk_bytes(paths.layer) if paths.layer else 0,
-        log_bytes=sum(inodes.values()),
+        writable_bytes=disk_bytes(paths.layer) if paths.layer else 0, log_bytes=sum(inodes.values())
     )
 
 

@@ -24,11 +24,7 @@ from orchestr8.api.operation_limits import too_long_texts
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import SOURCE_MARK
 from orchestr8.errors import Conflict, Forbidden
-from orchestr8.master.access.operation_requests import (
-    operation_permission,
-    requested_by,
-    unfinished_requests,
-)
+from orchestr8.master.access.operation_requests import operation_permission, requested_by, unfinished_requests
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.authorization import is_allowed

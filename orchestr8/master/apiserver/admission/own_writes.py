@@ -18,10 +18,7 @@ import trio
 from orchestr8.api import kinds
 from orchestr8.api.access.reviews import TokenRequest, TokenRequestSpec
 from orchestr8.api.admission.policies import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
-from orchestr8.api.admission.webhooks import (
-    MutatingWebhookConfiguration,
-    ValidatingWebhookConfiguration,
-)
+from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.custom.kind import CustomKind, kind_in_version

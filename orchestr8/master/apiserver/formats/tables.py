@@ -64,12 +64,7 @@ def check_no_table_required(request: Request) -> None:
 
 
 def table(
-    kind: Kind,
-    objects: Iterable[Object],
-    meta: ListMeta,
-    form: TableForm,
-    now: dt.datetime,
-    with_columns: bool = True,
+    kind: Kind, objects: Iterable[Object], meta: ListMeta, form: TableForm, now: dt.datetime, with_columns: bool = True
 ) -> bytes:
     """Return a table as JSON.
 

@@ -52,8 +52,7 @@ class Events:
         old = [each for index, (seen, each) in enumerate(events) if index < surplus or seen < oldest_kept]
         seconds = 0.0 if len(old) > _DELETE_BATCH_SIZE else _CHECK_INTERVAL_SECONDS
         return Plan(
-            tuple(Remove(each.obj) for each in old[:_DELETE_BATCH_SIZE]),
-            wake_at=now.wall + timedelta(seconds=seconds),
+            tuple(Remove(each.obj) for each in old[:_DELETE_BATCH_SIZE]), wake_at=now.wall + timedelta(seconds=seconds)
         )
 
     @staticmethod

@@ -283,10 +283,7 @@ class _Reconciler:
             self._writes = [*others, Remove(each)]
 
     def _write_deployment(
-        self,
-        current: ReplicaSet | None,
-        old: Sequence[ReplicaSet],
-        status: DeploymentStatus,
+        self, current: ReplicaSet | None, old: Sequence[ReplicaSet], status: DeploymentStatus
     ) -> None:
         changed = msgspec.structs.replace(self._deployment, status=status)
         if current is not None:

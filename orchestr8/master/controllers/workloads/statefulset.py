@@ -74,12 +74,7 @@ class _Reconciler:
     """One reconcile of a StatefulSet. ``pods`` holds its pods by ordinal."""
 
     def __init__(
-        self,
-        view: View,
-        stateful_set: StatefulSet,
-        history: revisions.TemplateHistory,
-        pods: list[Pod],
-        now: datetime,
+        self, view: View, stateful_set: StatefulSet, history: revisions.TemplateHistory, pods: list[Pod], now: datetime
     ) -> None:
         numbered = ((statefulset_pods.ordinal(stateful_set, pod), pod) for pod in pods)
         self.pods = {number: pod for number, pod in numbered if number is not None}

@@ -162,8 +162,7 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
     )
     if parsed.passthrough and (rule.access.basic_auth or rule.access.forward_auth or parsed.client_certificates):
         reader.close(
-            "ssl-passthrough",
-            "the proxy cannot require a login or client certificate on TLS passthrough connections",
+            "ssl-passthrough", "the proxy cannot require a login or client certificate on TLS passthrough connections"
         )
     reader.report_unread()
     return msgspec.structs.replace(

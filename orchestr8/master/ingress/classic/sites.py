@@ -26,14 +26,7 @@ from orchestr8.master.ingress.classic.summaries import IngressSummary, full_name
 from orchestr8.master.ingress.proxy import regex_budget
 from orchestr8.master.ingress.proxy.checks import TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
-from orchestr8.master.ingress.routes.model import (
-    Canary,
-    ClientCertificates,
-    Match,
-    Redirect,
-    Rule,
-    RuleBackend,
-)
+from orchestr8.master.ingress.routes.model import Canary, ClientCertificates, Match, Redirect, Rule, RuleBackend
 from orchestr8.store.view import View
 
 _EVERY_PATH = Match(path=".*", path_type="Regex")

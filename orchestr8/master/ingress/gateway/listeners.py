@@ -102,11 +102,7 @@ def checked_listeners(
 
 
 def _check_listener(
-    view: View,
-    gateway: Parsed[GatewaySpec],
-    owner: Parsed[Any],
-    spec: ListenerSpec,
-    ports: Mapping[str, int] | None,
+    view: View, gateway: Parsed[GatewaySpec], owner: Parsed[Any], spec: ListenerSpec, ports: Mapping[str, int] | None
 ) -> CheckedListener:
     kinds, kinds_fault = _kinds(spec)
     listener = CheckedListener(owner=owner, spec=spec, kinds=kinds, refusal=_validate_listener(spec, ports))

@@ -16,13 +16,7 @@ import msgspec
 
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.policy.host_names.approvals import namespace_uid
-from orchestr8.master.policy.host_names.claims import (
-    DEFAULT_BACKEND,
-    LISTENER_KINDS,
-    Claim,
-    ClaimedPath,
-    wider_hosts,
-)
+from orchestr8.master.policy.host_names.claims import DEFAULT_BACKEND, LISTENER_KINDS, Claim, ClaimedPath, wider_hosts
 from orchestr8.master.policy.host_names.records import HostRecord
 from orchestr8.master.policy.host_names.sharing import Sharing
 from orchestr8.store.view import View

@@ -7,10 +7,7 @@ from collections.abc import Iterator
 
 from orchestr8.api.application import STORED_KIND, Application
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.operation import (
-    SiteOutage,
-    operation_command,
-)
+from orchestr8.api.operation import SiteOutage, operation_command
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.master.operations.failures import failed_releases

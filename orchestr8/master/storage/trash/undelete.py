@@ -24,13 +24,7 @@ from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
 from orchestr8.api.storage.trash_entry import REPLACED, inherited_annotations, origin_of
-from orchestr8.api.storage.trash_messages import (
-    UNDELETE,
-    UNDELETE_ENTRY,
-    TrashItem,
-    TrashListRequest,
-    TrashSurvey,
-)
+from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps

@@ -11,10 +11,7 @@ import contextlib
 import os
 from pathlib import Path, PurePosixPath
 
-from orchestr8.util.confinement import (
-    ConfinedDirectory,
-    leads_outside,
-)
+from orchestr8.util.confinement import ConfinedDirectory, leads_outside
 from orchestr8.util.trees import make_directories
 from orchestr8.worker.agent.host.volumes.base import DEVICE, VolumeFailed
 

@@ -13,9 +13,7 @@ import os
 import stat
 from pathlib import Path
 
-from orchestr8.util.confinement import (
-    ConfinedDirectory,
-)
+from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.programs import ProgramFailed, run_program
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes import kernel

@@ -13,10 +13,7 @@ import os
 import stat
 from pathlib import Path
 
-from orchestr8.util.confinement import (
-    ConfinedDirectory,
-    WalkEntry,
-)
+from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership
 
 _READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110

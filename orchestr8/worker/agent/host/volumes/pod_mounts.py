@@ -14,10 +14,7 @@ import os
 import stat
 from pathlib import Path
 
-from orchestr8.util.confinement import (
-    ConfinedDirectory,
-    leads_outside,
-)
+from orchestr8.util.confinement import ConfinedDirectory, leads_outside
 from orchestr8.worker.agent.host.volumes import host_paths, kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
