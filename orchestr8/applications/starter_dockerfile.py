@@ -123,7 +123,7 @@ def _node_lines(files: _Files, web: str) -> Iterator[str]:
 
 def _base_image(name: str, default: str, files: _Files, stated: list[str | None]) -> str:
     """A range gives its lower bound, unless it is open and includes the default."""
-    pinned = re.findall(rf"(?m)^{name}\w* (.*)", files.get(".tool-versions", ""))
+    pinned = re.findall(rf"(?m)^{re.escape(name)}\w* (.*)", files.get(".tool-versions", ""))
     text = re.sub("#.*", "", next(filter(None, (*pinned, *stated)), "")).strip()
     if text in ("", "*", "node", "lts/*"):
         return f"{name}:{default}-slim"

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import hmac
+import json
 import re
 import string
 from collections.abc import Iterator, Mapping
@@ -42,12 +44,16 @@ def _generate(variable: str, seed: bytes, known: Mapping[str, str]) -> str:
     kind, length = match[1], int(match[2] or 32)
     random = hashlib.shake_256(seed + variable.encode()).digest(length)
     if kind in _SUPABASE_ROLES:
-        import jwt  # slow to import, and few templates need it
-
-        return jwt.encode({"iss": "supabase", "role": _SUPABASE_ROLES[kind], "exp": _YEAR_2100}, known[SIGNING_KEY])
+        claims = {"iss": "supabase", "role": _SUPABASE_ROLES[kind], "exp": _YEAR_2100}
+        token = ".".join(_base64url(json.dumps(each).encode()) for each in ({"alg": "HS256", "typ": "JWT"}, claims))
+        return f"{token}.{_base64url(hmac.digest(known[SIGNING_KEY].encode(), token.encode(), 'sha256'))}"
     if kind in ("REALBASE64", "HEX"):
         return random.hex()[:length] if kind == "HEX" else base64.b64encode(random).decode()
     if kind.endswith("USER"):  # valid as an unquoted SQL identifier
         return "".join(string.ascii_lowercase[each % 26] for each in random[:16])
     text = "".join((string.ascii_letters + string.digits)[each % 62] for each in random)
     return f"{text[:-2]}-." if kind == "PASSWORDWITHSYMBOLS" else text  # symbols that are safe in a URL and a shell
+
+
+def _base64url(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
