@@ -78,7 +78,7 @@ def _python_lines(files: _Files, web: str) -> Iterator[str]:
     yield "RUN python -m venv /opt/venv" + ("" if tool == "pip" else f" && pip install {tool}")
     yield "ENV VIRTUAL_ENV=/opt/venv PATH=/opt/venv/bin:$PATH FORWARDED_ALLOW_IPS=*"
     web, install = web or _python_server(files), _PYTHON_INSTALLS[lock]
-    if (server := web.split()[0]) in ("gunicorn", "uvicorn") and server not in declared.lower():
+    if (server := web.split()[0]) in ("gunicorn", "uvicorn"):  # this keeps a locked version
         install += f" && pip install {server}"
     needs_source = lock == "pyproject.toml" or re.search(r"(?m)^[-.]|workspace|\bpath *=|dynamic", declared)
     yield from _install_lines([] if needs_source else manifests, install)

@@ -54,7 +54,8 @@ def test_django_with_a_procfile(lab):
 
 
 def test_fastapi_with_uv(lab):
-    assert deploy(lab, "api", {"main.py": API})[1]("/") == (200, '"hello"')
+    lock = (starter_projects() / "projects/api/uv.lock").read_text().replace("../../wheels", "../wheels")
+    assert deploy(lab, "api", {"main.py": API, "uv.lock": lock})[1]("/") == (200, '"hello"')
 
 
 def test_express(lab):
