@@ -29,6 +29,7 @@ from orchestr8.api.well_known import (
     SOURCE_MARK,
 )
 from orchestr8.applications.clone_variables import use_copy_hosts
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.hosts import redirected_hosts
 from orchestr8.applications.objects import REDIRECT_HOSTS, Document, annotations_of, set_annotation
 from orchestr8.applications.update import CLAIM
@@ -259,6 +260,8 @@ def _confine_workload(manifest: Document, options: CloneOptions) -> None:
     kind, spec = manifest["kind"], manifest["spec"]
     if kind == "Pod" and spec.get("restartPolicy") != "Always":
         raise _LeftOut("it would run again")
+    if DATABASE_LABEL in manifest["metadata"].get("labels", ()) and spec.get("replicas"):
+        spec["replicas"] = 1  # no further pod could use the volume, so a rehearsal would wait in vain
     if kind == "CronJob":
         spec["suspend"] = True
         spec = spec["jobTemplate"]["spec"]

@@ -434,6 +434,13 @@ async def drain(owner: Owner, node: str, seconds: str) -> None:
         await owner.insist(f"uncordon {node}")
 
 
+@action(weight=0)
+async def add_balancer(owner: Owner) -> None:
+    """Make drains wait for a load balancer. It is a setting, so a share of the scenarios begins with it."""
+    change = json.dumps({"spec": {"ingress": {"trustedProxies": ["192.0.2.1/32"]}}})
+    await owner.insist(f"patch clustersettings cluster --type merge -p '{change}'")
+
+
 @action(NODES)
 async def reboot(owner: Owner, node: str) -> None:
     worker = owner.world.workers[node]

@@ -30,6 +30,7 @@ from tests.simulation.combinations.sites import Site
 from tests.simulation.procedures.harness import SimulatedCluster, simulated_cluster
 from tests.simulation.story import Story, Violation
 
+_BALANCER_SHARE = 0.1
 _CRASH_SHARE, _PROJECT_SHARE = 0.25, 0.35
 _MIGRATIONS = (descriptions.COMMAND, descriptions.JOB)
 _COMMANDS_SECONDS = 480  # for all commands to return after the last one has started
@@ -75,6 +76,8 @@ def generate(seed: int) -> Scenario:
         steps.append(Step(wait, unit, name, tuple(map(random.choice, ACTIONS[name].choices))))
     projects = tuple((app, random.choice(_MIGRATIONS)) for app in APPS if random.random() < _PROJECT_SHARE)
     scenario = Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects)
+    if random.random() < _BALANCER_SHARE:
+        scenario = replace(scenario, steps=(Step(0, "s", "add-balancer", ()), *steps))
     shared = replace(scenario.setup, seed=seed // _SEEDS_SHARING_SETUPS)
     return replace(scenario, setup_seed=Random(repr(shared)).randrange(1, 10**6))
 

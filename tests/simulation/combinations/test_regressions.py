@@ -31,6 +31,8 @@ SCENARIOS = [
     "seed=904 copy=2 shop=command; 0s scale shop 0 20 app; 8s deploy shop crash",  # an undo stops a started service
     "seed=1 copy=2; 0s scale db 0 5; 1s clone keep",  # a clone does not say that its database is stopped
     "seed=1 copy=2; 0s edit db; 0s cordon w1 5",  # an edit and a cordon pass their checks together
+    "seed=340235 setup=201712 copy=15 shop=command; 0s edit db; 18w cordon w1 20",  # a cordon ends a hold early
+    "seed=1 copy=2; 0s rehearse wiki 500; 0s scale db 3 20; 1s open-window w1",  # a copy waits for surplus pods
     # an edit keeps the zero replicas of a migration
     "seed=1 copy=2; 0s deploy shop adds; 4s deploy shop adds; 2s apply-app shop adds",
 ]

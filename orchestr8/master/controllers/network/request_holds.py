@@ -106,7 +106,8 @@ def _has_locked_volume(view: View, pod: Pod) -> bool:
 def _is_stranded(view: View, pod: Pod) -> bool:
     """Return whether the pod was lost with a cordoned or failed node that has the only copy of its volume."""
     node = view.get(Node, "", pod.spec.node_name or "")
-    return node is not None and bool(node.spec.unschedulable or not node.is_ready) and is_pinned(view, pod, [node])
+    is_evicted = bool(node and node.spec.unschedulable and pod.metadata.deletion_timestamp)
+    return node is not None and (is_evicted or not node.is_ready) and is_pinned(view, pod, [node])
 
 
 def _seconds_since(text: str, now: dt.datetime) -> float:
