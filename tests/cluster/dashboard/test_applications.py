@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
+import yaml
 from playwright.sync_api import expect
 
 from tests.cluster.dashboard.people import MEMBER_BINDING
@@ -147,3 +148,21 @@ def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, 
         tab.check_accessibility()
         submit(tab, "Roll back")
         assert {name: _container(here, name)["env"][0]["value"] for name in first} == first
+
+
+@pytest.mark.slow
+def test_a_pasted_coolify_template_gets_its_password_and_volume(cluster, visit):
+    service = yaml.safe_load(SERVICE % ("web", "WORD"))["web"]
+    service |= {"environment": ["KEY=$SERVICE_PASSWORD_KEY"], "volumes": ["data:/data"]}
+    with space(cluster.api, "template") as here:
+        here.create(MEMBER_BINDING)
+        tab = visit("member", "deploy?namespace=template&tab=compose")
+        tab.page.get_by_label("Project name").fill("notes")
+        tab.page.get_by_label("Compose file").fill(yaml.safe_dump({"services": {"web": service}}))
+        button(tab.page, "Preview").click()
+        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
+        panel.locator("button.primary").click()
+        panel.get_by_role("link", name="Application notes").click()
+        open_tab(tab, "Releases")
+        expect(row(tab, "Operations", "Succeeded")).to_have_count(1, timeout=RELEASE_MS)
+        assert cluster.cli("exec", "-n", here.name, "deploy/web", "--", "sh", "-ec", "cd /data; echo ${#KEY}") == "32\n"
