@@ -21,6 +21,7 @@ import trio
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
+from tests.cluster.api import until
 from tests.support.errors import recording_errors
 
 T = TypeVar("T")
@@ -60,6 +61,8 @@ def seed_scheduler(seed: int) -> None:
 
 def fork() -> int:
     """Like ``os.fork``, but the child gets its own epoll object, so that its run can end without affecting ours."""
+    # The thread of a finished command takes OpenSSL's locks while it exits, and a child could never release them.
+    until("the other threads have exited", lambda: len(os.listdir("/proc/self/task")), holds=lambda count: count == 1)
     if pid := os.fork():
         return pid
     manager = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager

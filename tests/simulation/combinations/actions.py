@@ -432,6 +432,14 @@ async def drain(owner: Owner, node: str, seconds: str) -> None:
         await owner.expect(f"drain {node} --ignore-daemonsets", lambda: _is_empty(owner, node), "Drain")
         await trio.sleep(int(seconds))
         await owner.insist(f"uncordon {node}")
+        await _wait_for_evictions(owner, node)
+
+
+async def _wait_for_evictions(owner: Owner, node: str) -> None:
+    """A cancelled drain may end while the pods that it has evicted still serve."""
+    await owner.wait_until(
+        lambda: not any(pod.metadata.deletion_timestamp for pod in owner.cluster.view.pods_on(node)), seconds=60
+    )
 
 
 @action(weight=0)
@@ -456,6 +464,7 @@ async def reboot(owner: Owner, node: str) -> None:
     with _emptying(owner, node):
         await owner.expect(f"drain {node} --reboot", has_rebooted, "Drain")
         await owner.wait_until(lambda: node not in _cordoned(owner), seconds=120)
+        await _wait_for_evictions(owner, node)
 
 
 @action(NODES)
