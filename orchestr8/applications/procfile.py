@@ -24,6 +24,8 @@ def read_procfile(text: str) -> dict[str, str]:
     return commands
 
 
-def shell_command(command: str) -> tuple[str, ...]:
+def shell_script(command: str) -> str:
     """A single program replaces the shell, which would not pass on SIGTERM."""
-    return "sh", "-c", command if re.search(r"[;&|]|^\w+=|^exec ", command) else f"exec {command}"
+    if re.search(r"[;&|]|^exec ", re.sub(r""""[^"]*"|'[^']*'""", "", command)):
+        return command
+    return f"exec env {command}" if re.match(r"\w+=", command) else f"exec {command}"

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from orchestr8.applications.procfile import PROCFILE_LABEL, read_procfile, shell_command
+from orchestr8.applications.procfile import PROCFILE_LABEL, read_procfile, shell_script
 from orchestr8.errors import BadRequest
 
 _Files = Mapping[str, str]  # the text of each file that matches INSPECTED
@@ -146,7 +146,7 @@ def _install_lines(manifests: list[str], install: str) -> Iterator[str]:
 
 def _server_lines(command: str, port: int) -> Iterator[str]:
     yield f"# `orchestr8 deploy` runs the release command and the workers of a Procfile.\n{PROCFILE_LABEL}"
-    yield f"ENV PORT={port}\nEXPOSE {port}\nCMD {json.dumps(shell_command(command))}"
+    yield f"ENV PORT={port}\nEXPOSE {port}\nCMD {json.dumps(['sh', '-c', shell_script(command)])}"
 
 
 def _static_lines(source: str, fallback: str) -> Iterator[str]:

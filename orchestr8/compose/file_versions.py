@@ -35,6 +35,16 @@ def files_of_revisions(revisions: Iterable[Object]) -> set[tuple[str, str]]:
     return {(kind, holder[field]) for each in templates for kind, holder, field in _references(each.get("spec", {}))}
 
 
+def rollback_warnings(revisions: Mapping[int, Revision], number: int) -> list[str]:
+    """Describe what a service's revision depends on, but a rollback does not restore."""
+    old = _site_variables(revisions[number]) - _site_variables(revisions[max(revisions)]) if number in revisions else ()
+    advice = "but the site keeps its present host name. To restore both, use `rollback --at`"
+    return [
+        *(f"the pods will link to {each}, {advice}" for each in sorted(old)),
+        *overwritten_files_warnings(revisions, number),
+    ]
+
+
 def overwritten_files_warnings(revisions: Mapping[int, Revision], number: int) -> list[str]:
     """Warn if another revision has the same files with other values, as after version 0.1 or `compose convert`."""
 
@@ -66,3 +76,8 @@ def _references(spec: Object) -> Iterator[tuple[str, Object, str]]:
         ):
             if field in each.get(source, ()):
                 yield kind, each[source], field
+
+
+def _site_variables(revision: Revision) -> set[str]:
+    variables = (each for container in revision.template["spec"]["containers"] for each in container.get("env", ()))
+    return {each.get("value", "") for each in variables if each["name"].startswith(("SERVICE_URL_", "SERVICE_FQDN_"))}

@@ -168,7 +168,9 @@ class _Converter:
         )
         if template.sites and not known and not self._request.is_copy:
             name = template.sites[0].name
-            raise ConfigError(f"the template needs a host name: deploy it with one, or set SERVICE_FQDN_{name} in .env")
+            raise ConfigError(
+                f"the template needs a host name: deploy it with --host, or set SERVICE_FQDN_{name} in .env"
+            )
         return site_hosts(self._written, next(iter(known), "localhost"), is_copy=self._request.is_copy)
 
     def _main_service(self) -> str:

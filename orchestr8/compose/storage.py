@@ -13,6 +13,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.compose import keys, values
+from orchestr8.compose.coolify.generated import USED_VALUES
 from orchestr8.compose.files import IS_RELATIVE, VARIABLES
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name, repository_of
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
@@ -149,7 +150,8 @@ class Storage:
     def _claim(self, key: str, name: str, own_labels: dict[str, str]) -> None:
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
         self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
-        self.claims[key]["metadata"]["annotations"] = {PREFER_SNAPSHOTS: "true"}
+        generated = ",".join(self._project.template.secrets) if self._project.template else ""
+        self.claims[key]["metadata"]["annotations"] = filled(**{PREFER_SNAPSHOTS: "true", USED_VALUES: generated})
 
     def _volume_from_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
         mount_options = values.pairs([each for each in options.get("o", "").split(",") if each])

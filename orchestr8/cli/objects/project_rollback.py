@@ -23,7 +23,8 @@ def project_among(cluster: Cluster, items: list[ResourceRef], revision: int) -> 
     if project and len(items) > 1:
         raise BadRequest(f"roll back app/{project.name} with a command of its own")
     if project and revision:
-        raise BadRequest("each service has its own revisions: omit --to-revision, or specify deploy/SERVICE")
+        undo = f"orchestr8 rollout undo {project.argument}"
+        raise BadRequest(f"each service has its own revisions: specify deploy/SERVICE, or run `{undo}`")
     return project
 
 

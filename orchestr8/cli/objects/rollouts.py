@@ -22,7 +22,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import with_query
-from orchestr8.compose.file_versions import overwritten_files_warnings
+from orchestr8.compose.file_versions import rollback_warnings
 from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 
@@ -159,7 +159,7 @@ def _never_served(cluster: Cluster, item: ResourceRef) -> set[int]:
 def warn_of_overwritten_files(cluster: Cluster, workload: Document, number: int) -> None:
     """Warn if a rollback to this revision would not restore the values of a Compose service."""
     if PROJECT_LABEL in (workload["metadata"].get("labels") or {}):
-        output.print_warnings(overwritten_files_warnings(revisions_of(cluster, workload), number))
+        output.print_warnings(rollback_warnings(revisions_of(cluster, workload), number))
 
 
 def job_progress(job: Document) -> tuple[bool, str]:

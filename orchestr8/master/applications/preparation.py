@@ -47,7 +47,8 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     if checked.restored and any(GENERATED_FOR in each["metadata"].get("labels", ()) for each in plan.files):
         raise Conflict(
             "new passwords would not open the restored data: set the earlier SERVICE_* values, or restore both "
-            f"with `orchestr8 rollback app/{session.name} -n {session.namespace}`"
+            f"with `orchestr8 rollback app/{session.name} -n {session.namespace}`, or for a deleted namespace with "
+            f"`orchestr8 revert namespace/{session.namespace}`"
         )
     restarted = [each.key for each in plan.workloads if checked.changes_pods(each.key)]
     runs_command, stops_pods = await _check_command(session, checked)

@@ -165,12 +165,12 @@ async def _drain(session: DrainSession, name: str) -> None:
     await _wait_for_operations(session)  # a pod of one may have been scheduled just before the cordon
     if not session.options.ignore_replication and not _may_list_volumes(session):
         session.run.print(WARNING, "not checking for replicated volumes, because you may not list persistentvolumes")
+    while obstacle := rotation.drain_obstacle(session.view, name):  # first, as some evicted pods stay down
+        check_cordoned(session, name)
+        await wait_or_time_out(session, obstacle)
     await _wait_for_copies(session, name)
     check_cordoned(session, name)
     await remove_pods(session, name)
-    while obstacle := rotation.drain_obstacle(session.view, name):
-        check_cordoned(session, name)
-        await wait_or_time_out(session, obstacle)
     await _wait_for_copies(session, name)  # the other copy may have failed during the evictions
     while obstacle := handover_obstacle(session.view, name):
         await session.pause(obstacle)

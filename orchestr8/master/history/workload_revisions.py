@@ -30,7 +30,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.project_rollback import ServiceRevisions, plan_project_rollback
-from orchestr8.compose.file_versions import overwritten_files_warnings
+from orchestr8.compose.file_versions import rollback_warnings
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -139,7 +139,7 @@ async def _project_plan(history: History, deps: FeatureDeps, call: Call) -> dict
         if document["spec"].get("paused"):
             raise Conflict(f"{text} is paused; resume it first: orchestr8 rollout resume {text} -n {namespace}")
         check_claims_exist(view, workloads[text], revision)
-        warnings += overwritten_files_warnings(revisions, revision.number)
+        warnings += rollback_warnings(revisions, revision.number)
         step = await _plan_in_thread(document, revisions, str(revision.number))
         steps.append(step | {"workload": text, "revision": revision.number, "images": revision.images})
     return {"release": plan.release, "warnings": warnings, "steps": steps}

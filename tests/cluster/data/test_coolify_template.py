@@ -55,7 +55,8 @@ def test_generated_values_reach_the_pods_and_survive(lab_of):
         assert get("admin.notes.test") == f"admin.notes.test notes {user} {password}\n"
         assert password not in shell("orchestr8 get deploy,pods,cm,apps,operations -n notes -o yaml")
 
-        shell("DB=other orchestr8 deploy . && orchestr8 rollout undo app/notes -n notes")
+        shell("orchestr8 deploy . --name notes --host other.test")
+        assert "https://notes.test," in shell("orchestr8 rollout undo app/notes -n notes 2>&1")
         shell("orchestr8 compose down; SERVICE_FQDN_NOTES=notes.test orchestr8 compose up")
         assert get("notes.test") == page
         shell("orchestr8 clone notes copy --host copy.test")

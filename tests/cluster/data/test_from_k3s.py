@@ -74,6 +74,8 @@ def test_a_helm_release_moves_with_its_data_although_the_script_is_interrupted(l
             shell(f"helm install wiki ./wiki -n shop --create-namespace {options}")
         old.cli("exec", "-n", "shop", "deploy/wiki", "--", "sh", "-c", WRITE)
 
+        assert "enable Ingress" in shell(move, code=1)
+        new.cli("patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"enabled":true}}}')
         shell(f"INTERRUPT=1 {move}", code=1)
         assert shell("kubectl get pods -n shop -o name") == ""
         shell(f"{move}; orchestr8 rollout status deploy/wiki -n shop")

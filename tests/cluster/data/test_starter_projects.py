@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from tests.cluster.api import until
 from tests.cluster.ingress.asking import ask
 from tests.support.cluster.one_host import Shell, one_host
 from tests.support.cluster.starter_projects import ENVIRONMENT, starter_projects
@@ -46,11 +47,15 @@ def test_django_with_a_procfile(lab):
     assert "The install worked successfully" in get("/")[1]
     assert shell("orchestr8 logs deploy/blog-clock") == "port 8000\n"
     (shell.directory / "blog/new.py").touch()
+    (shell.directory / "Procfile").write_text(procfile.replace("echo port", "cat blog/new.py || exit; echo new"))
     assert "Applying auth.0001_initial" in shell(
         "orchestr8 scale deploy/blog-clock --replicas 2; orchestr8 deploy . 2>&1"
     )
     assert shell("orchestr8 get deploy/blog-clock -o jsonpath={.spec.replicas}").strip() == "2"
     shell("orchestr8 exec deploy/blog-clock -- test -e blog/new.py")
+    shell("orchestr8 rollout undo app/blog")
+    logs = "orchestr8 logs deploy/blog-clock"
+    until("the old command runs", lambda: shell.run(logs).stdout, holds=lambda text: "port 8000" in text, seconds=120)
 
 
 def test_fastapi_with_uv(lab):

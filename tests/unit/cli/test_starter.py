@@ -26,7 +26,7 @@ NODE = {"package.json": "{}", "server.js": ""}
         (PYTHON | {"pyproject.toml": 'requires-python = "<3.12,>=3.10.2"'}, "python:3.10-slim"),
         (PYTHON | {"poetry.lock": ""}, "RUN poetry install"),
         (PYTHON | {"requirements.txt": "-r base.txt"}, ". .\nRUN pip install -r"),
-        (PYTHON | {"Procfile": 'web: A=1 run "$PORT"'}, r'CMD ["sh", "-c", "A=1 run \"$PORT\""]'),
+        (PYTHON | {"Procfile": 'web: A=1 run "$PORT"'}, r'CMD ["sh", "-c", "exec env A=1 run \"$PORT\""]'),
         (NODE | {"package.json": '{"engines": {"node": "^20.9.0"}}'}, "node:20-slim"),
         (NODE | {".tool-versions": "ruby 3\nnodejs 22.1.0"}, "node:22.1.0-slim"),
         (NODE | {"pnpm-lock.yaml": ""}, "pnpm install --frozen-lockfile"),
@@ -75,4 +75,5 @@ def test_a_procfile_applies_only_to_a_dockerfile_with_the_label(tmp_path):
     (tmp_path / "Dockerfile").write_text(compose_dockerfile(NODE))
     changed = with_procfile(request, tmp_path, [WorkerSpec("shop-mail-out", ("old",), 3)])
     assert changed.release_command == "migrate"
-    assert changed.application.edit.workers == (WorkerSpec("shop-mail-out", ("sh", "-c", "exec send"), 3),)
+    assert changed.application.env == {"PROCFILE_MAIL_OUT": "exec send"}
+    assert [(each.name, each.replicas) for each in changed.application.edit.workers] == [("shop-mail-out", 3)]

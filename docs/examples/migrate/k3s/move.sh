@@ -4,6 +4,7 @@
 set -eu
 [ $# = 3 ] || { echo "usage: sh move.sh NAMESPACE OLD_CONTEXT NEW_CONTEXT" >&2; exit 2; }
 namespace=$1 from=$2 to=$3 work=move-$1
+command -v kubectl > /dev/null || kubectl() { orchestr8 kubectl "$@"; }
 old() { kubectl --context "$from" -n "$namespace" "$@"; }
 new() { orchestr8 --context "$to" -n "$namespace" "$@"; }
 fail() { echo "$1" >&2; exit 1; }
@@ -13,9 +14,13 @@ mkdir -p "$work"
 if [ ! -e "$work/running.yaml" ]; then
   taken=$(new get pvc,deployments,statefulsets -o name)
   [ -z "$taken" ] || fail "$namespace is already in use in $to"
+  sites=$(old get ingresses -o name)
+  [ -z "$sites" ] || [ "$(new get clustersettings cluster -o 'jsonpath={.spec.ingress.enabled}')" = true ] ||
+    fail "first enable Ingress in $to: see docs/guide/ingress.md"
   # These cannot be scaled to zero, and would run again before their data has arrived.
   others=$(old get daemonsets,jobs,pods --no-headers \
-    -o 'custom-columns=KIND:.kind,NAME:.metadata.name,OWNER:.metadata.ownerReferences[0].kind' | sed -n 's/<none>$//p')
+    -o 'custom-columns=KIND:.kind,NAME:.metadata.name,OWNER:.metadata.ownerReferences[0].kind')
+  others=$(echo "$others" | sed -n 's/<none>$//p')
   [ -z "$others" ] || fail "first delete these in $from, and create them in $to afterwards if needed: $others"
   rm -f "$work/unchecked.yaml"
   orchestr8 export "$work/unchecked.yaml" --context "$from" -n "$namespace"
