@@ -12,7 +12,7 @@ from contextlib import suppress
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, NEEDS, NODE, STOPS, Edit, Operation, Use
+from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, MOVE, NEEDS, NODE, STOPS, Edit, Operation, Use
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -52,6 +52,9 @@ def declare_replacement(view: View, operation: Operation) -> Iterator[Use]:
     """Declare a restore or move."""
     scope, state = _Scope(view, operation), operation.status.state
     yield from scope.replaced_claims([operation.spec.target])
+    if operation.spec.type == MOVE:  # only a serving pod is checked before it stops
+        users = scope.users_of([operation.spec.target])
+        yield from (Use(each.kind, each.metadata.name, CHANGES, must_be_ready=True) for each in users)
     if node := (state if isinstance(state, dict) else operation.spec.parameters).get("node"):
         yield Use(NODE, str(node), NEEDS, ("cordon",))
 
