@@ -23,7 +23,7 @@ from orchestr8.compose.builds import built_services, running_builds, use_images
 from orchestr8.compose.cluster_inputs import ClusterInputs, recreation_times
 from orchestr8.compose.container import is_pulled_at_up, probes
 from orchestr8.compose.convert import ConvertedProject, convert
-from orchestr8.compose.coolify.dialect import Site, Template
+from orchestr8.compose.coolify.dialect import Template, TemplateSite
 from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.images import read_imports, with_images
@@ -162,7 +162,7 @@ class _Converter:
             raise ConfigError("with a Compose file, --service and --port require --host")
         return hosts, None
 
-    def _name_sites(self, template: Template, frontend: frontends.Frontend | None) -> dict[Site, str]:
+    def _name_sites(self, template: Template, frontend: frontends.Frontend | None) -> dict[TemplateSite, str]:
         known = (
             [frontend.host] if frontend else [*ingress_hosts(self._site.get("Ingress")), *self._written.settings.hosts]
         )

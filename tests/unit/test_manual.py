@@ -31,6 +31,7 @@ PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
+# tests/cluster/data/test_ci_tokens.py runs the kubeconfig and the job of the CI guide.
 # Custom kinds need their definitions, so the tests of those definitions check them.
 _CUSTOM_KINDS = tuple(
     f"apiVersion: {group}/" for group in ("gateway.networking.k8s.io", "ops.orchestr8.io", "snapshot.storage.k8s.io")

@@ -24,7 +24,7 @@ BALANCER_DELAY = dt.timedelta(seconds=35)  # for a reload and three checks at in
 BALANCER_CLOSING = dt.timedelta(seconds=15)  # for open requests
 
 
-class Rotation(enum.StrEnum):
+class BalancerPhase(enum.StrEnum):
     """A proxy's place in the rotation of an external load balancer."""
 
     DOWN = "Down"

@@ -27,7 +27,7 @@ _CHECKED_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([0-9]{1,5})")
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class TemplateSite:
     """The target of ``SERVICE_URL_NAME``. ``host`` is the user's choice, and is empty if they do not want the site."""
 
     name: str
@@ -40,7 +40,7 @@ class Site:
 class Template:
     """The main site is the first. ``secrets`` has the user's value or "". ``directories`` have become volumes."""
 
-    sites: list[Site] = field(default_factory=list)
+    sites: list[TemplateSite] = field(default_factory=list)
     secrets: dict[str, str] = field(default_factory=dict)
     directories: list[str] = field(default_factory=list)
 
@@ -92,7 +92,7 @@ def _services(document: Object) -> list[tuple[str, Object]]:
     return [each for each in services.items() if isinstance(each[1], dict)] if isinstance(services, dict) else []
 
 
-def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[str, str]) -> list[Site]:
+def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[str, str]) -> list[TemplateSite]:
     main_port, found = int(header[1]) if (header := _HEADER_PORT.search(text)) else 0, []
     unclaimed = 0 if any(each.endswith(f"_{main_port}") for each in re.findall(r"SERVICE_\w+", text)) else main_port
     hosts = {match[2]: _read_host(name, value) for name, value in given.items() if (match := SITE.fullmatch(name))}
@@ -102,8 +102,8 @@ def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[st
             checked = _CHECKED_PORT.findall(str(service.get("healthcheck")))
             port = int(match[3] or unclaimed or next(iter(checked), 80))
             unclaimed = 0 if port == main_port else unclaimed
-            found.append((Site(match[2], name, port, hosts.get(match[2])), str(environment[match[0]])))
-    sites: dict[str, Site] = {}
+            found.append((TemplateSite(match[2], name, port, hosts.get(match[2])), str(environment[match[0]])))
+    sites: dict[str, TemplateSite] = {}
     for site, path in sorted(found, key=lambda each: each[0].port != main_port):
         if sites.setdefault(site.name, site) != site and path.startswith("/"):
             raise ValueError(f"SERVICE_URL_{site.name}: services cannot share a site by path: rename the variable")

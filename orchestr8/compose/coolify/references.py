@@ -7,7 +7,7 @@ import json
 import re
 import shlex
 
-from orchestr8.compose.coolify.dialect import MARKER, REFERENCE, SITE, Site
+from orchestr8.compose.coolify.dialect import MARKER, REFERENCE, SITE, TemplateSite
 from orchestr8.compose.coolify.generated import VALUE_KEY, secret_name
 from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.objects import Notes, Object, filled, object_name
@@ -17,14 +17,14 @@ _CHECK = "HEALTHCHECK_COMMAND"
 _EXPANDED = ("environment", "command", "entrypoint", VARIABLES)
 
 
-def site_hosts(project: Project, main: str, *, is_copy: bool = False) -> dict[Site, str]:
+def site_hosts(project: Project, main: str, *, is_copy: bool = False) -> dict[TemplateSite, str]:
     """A copy ignores the user's choices, which are production's names."""
     sites = project.template.sites if project.template else []
     others = {each: (not is_copy and each.host) or f"{object_name(each.name)}.{main}" for each in sites[1:]}
     return dict.fromkeys(sites[:1], main) | others
 
 
-def with_hosts(project: Project, hosts: dict[Site, str]) -> Project:
+def with_hosts(project: Project, hosts: dict[TemplateSite, str]) -> Project:
     def resolve(marker: re.Match[str]) -> str:
         if (site := SITE.fullmatch(marker[1])) is None or site[2] not in by_name:
             return marker[0]

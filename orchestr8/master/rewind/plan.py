@@ -136,7 +136,7 @@ async def _add_data(api: RequesterApi, plan: RewindPlan, claim: str, parameters:
     if data is None and api.view.stored(CLAIM, api.namespace, claim) is None:
         raise Conflict(
             f"claim {claim} was deleted, and no trash or backup has its data. To bring it back anyway, or with a "
-            f"retained volume, first run: orchestr8 revert pvc/{claim} -n {api.namespace}. The data of a deleted "
+            f"retained volume, first run `orchestr8 revert pvc/{claim} -n {api.namespace}`. The data of a deleted "
             f"namespace returns with: orchestr8 revert namespace/{api.namespace}"
         )
     if data is None or (data.at > at and not parameters.is_undo):

@@ -25,7 +25,6 @@ NOT_QUEUED = {
         *("drive_upgrades", "masters.follow", "maintain_service", "prober.run", "notifier.watch_quorum"),
         *("record_store_events", "record_lost_writes", "_report_readiness", "oidc.run"),
     },
-    "it imports a fixed list of modules once, in a thread": {"load_used_features"},
     "each namespace has a CPU share": {"run_scheduler", "leader_tasks"},
     "it follows writes or requests that were queued, in bounded batches": {
         *("nodes.run", "history.run", "context.audit.run", "deps.connections.run"),

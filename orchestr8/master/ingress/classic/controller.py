@@ -13,7 +13,7 @@ from itertools import chain
 import msgspec
 
 from orchestr8.api.cluster.api_settings import HANDOVER_FEATURE
-from orchestr8.api.cluster.ingress_settings import IngressSettings, Rotation
+from orchestr8.api.cluster.ingress_settings import BalancerPhase, IngressSettings
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
@@ -134,7 +134,7 @@ def node_routes(view: View) -> Routes | None:
         return None
     phases = rotation.phases(view)
     # A new generation reloads the proxies, which closes the connections that a TCP load balancer keeps open.
-    closed = sum(each in (Rotation.CLOSING, Rotation.OUT) for each in phases.values())
+    closed = sum(each in (BalancerPhase.CLOSING, BalancerPhase.OUT) for each in phases.values())
     return msgspec.structs.replace(
         routes_of(view, listeners),
         stopping=node_stops.stopping_addresses(chosen_nodes(view), phases),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from orchestr8.api.cluster.ingress_settings import READY_PATH, Rotation
+from orchestr8.api.cluster.ingress_settings import READY_PATH, BalancerPhase
 from orchestr8.api.cluster.node import Node
 from orchestr8.master.ingress.proxy import filters, rotation
 from orchestr8.master.ingress.proxy.files import Files
@@ -13,7 +13,7 @@ from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.util.addresses import parse_address
 
 
-def stopping_addresses(nodes: Iterable[Node], phases: Mapping[str, Rotation]) -> tuple[str, ...]:
+def stopping_addresses(nodes: Iterable[Node], phases: Mapping[str, BalancerPhase]) -> tuple[str, ...]:
     """Return the addresses of the nodes that are about to stop, or none if no other node could serve."""
     stopping, has_others = set(), False
     for node in nodes:

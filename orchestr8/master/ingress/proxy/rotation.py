@@ -9,7 +9,7 @@ import datetime as dt
 from collections.abc import Iterator
 
 from orchestr8.api.cluster import ingress_settings
-from orchestr8.api.cluster.ingress_settings import ROTATION_ANNOTATION, Rotation
+from orchestr8.api.cluster.ingress_settings import ROTATION_ANNOTATION, BalancerPhase
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
 from orchestr8.api.machinery.conditions import find_condition
@@ -22,13 +22,13 @@ from orchestr8.store.plan import Plan, Update
 from orchestr8.store.view import Change, View
 
 OUTDATED = "orchestr8.io/outdated"  # on a proxy that is replaced once it is out of the rotation
-FAILING_CHECKS = (Rotation.LEAVING, Rotation.CLOSING, Rotation.OUT)
+FAILING_CHECKS = (BalancerPhase.LEAVING, BalancerPhase.CLOSING, BalancerPhase.OUT)
 _SINCE = f"{ROTATION_ANNOTATION}-since"
 _TIMED = {
-    Rotation.STARTING: (dt.timedelta(minutes=2), Rotation.DOWN),
-    Rotation.JOINING: (ingress_settings.BALANCER_DELAY, Rotation.IN),
-    Rotation.LEAVING: (ingress_settings.BALANCER_DELAY, Rotation.CLOSING),
-    Rotation.CLOSING: (ingress_settings.BALANCER_CLOSING, Rotation.OUT),
+    BalancerPhase.STARTING: (dt.timedelta(minutes=2), BalancerPhase.DOWN),
+    BalancerPhase.JOINING: (ingress_settings.BALANCER_DELAY, BalancerPhase.IN),
+    BalancerPhase.LEAVING: (ingress_settings.BALANCER_DELAY, BalancerPhase.CLOSING),
+    BalancerPhase.CLOSING: (ingress_settings.BALANCER_CLOSING, BalancerPhase.OUT),
 }
 _KEY = Key("Pod", NAMESPACE, "")
 
@@ -36,7 +36,9 @@ _KEY = Key("Pod", NAMESPACE, "")
 def decide(view: View, key: Key, now: Moment) -> Plan:
     writes, deadlines, proxies = [], [], _balanced_proxies(view)
     for node, pod in proxies:
-        others = {_phase(each) for at, each in proxies if each is not pod and not is_stopping(at)} - {Rotation.DOWN}
+        others = {_phase(each) for at, each in proxies if each is not pod and not is_stopping(at)} - {
+            BalancerPhase.DOWN
+        }
         phase, since = _next_phase(node, pod, others), pod.metadata.annotations.get(_SINCE, "")
         if phase == _phase(pod) and since.isdecimal() and int(since) <= now.wall.timestamp():
             if phase not in _TIMED:
@@ -59,14 +61,16 @@ def all_keys(view: View) -> Iterator[Key]:
         yield _KEY
 
 
-def phases(view: View) -> dict[str, Rotation]:
+def phases(view: View) -> dict[str, BalancerPhase]:
     """Return the phase of each node's proxy, or nothing if there is no load balancer."""
     return {node.metadata.name: _phase(pod) for node, pod in _balanced_proxies(view)}
 
 
 def drain_obstacle(view: View, name: str) -> str:
     """Return why the balancer may still use a cordoned node, or "" if it does not or has no other node."""
-    serving = (node for node, pod in _balanced_proxies(view) if _phase(pod) != Rotation.DOWN and not is_stopping(node))
+    serving = (
+        node for node, pod in _balanced_proxies(view) if _phase(pod) != BalancerPhase.DOWN and not is_stopping(node)
+    )
     if not is_in_use(view, name) or all(node.metadata.name == name for node in serving):
         return ""
     awaited = f"stops using {name}" if phases(view)[name] in FAILING_CHECKS else "uses the other nodes"
@@ -75,8 +79,8 @@ def drain_obstacle(view: View, name: str) -> str:
 
 def is_in_use(view: View, name: str) -> bool:
     """Return whether the balancer may use this node's proxy although there is another."""
-    working = {node: phase for node, phase in phases(view).items() if phase != Rotation.DOWN}
-    return working.get(name, Rotation.OUT) != Rotation.OUT and len(working) > 1
+    working = {node: phase for node, phase in phases(view).items() if phase != BalancerPhase.DOWN}
+    return working.get(name, BalancerPhase.OUT) != BalancerPhase.OUT and len(working) > 1
 
 
 def is_stopping(node: Node) -> bool:
@@ -88,22 +92,22 @@ def annotate(pod: Pod, annotations: dict[str, str]) -> Update:
     return Update(change(pod, metadata=change(pod.metadata, annotations=pod.metadata.annotations | annotations)))
 
 
-def _next_phase(node: Node, pod: Pod, others: set[Rotation]) -> Rotation:
+def _next_phase(node: Node, pod: Pod, others: set[BalancerPhase]) -> BalancerPhase:
     """``others`` are the phases of the proxies that can take over. A shutdown does not wait for them to return."""
     phase = _phase(pod)
-    if others and (is_stopping(node) or OUTDATED in pod.metadata.annotations) and phase != Rotation.DOWN:
+    if others and (is_stopping(node) or OUTDATED in pod.metadata.annotations) and phase != BalancerPhase.DOWN:
         if phase in FAILING_CHECKS:
             return phase
-        if others == {Rotation.IN} or not node.is_ready:
-            return Rotation.LEAVING
+        if others == {BalancerPhase.IN} or not node.is_ready:
+            return BalancerPhase.LEAVING
     if not pod.is_ready or not node.is_ready:
-        return Rotation.STARTING if node.is_ready and phase != Rotation.DOWN else Rotation.DOWN
-    return phase if phase == Rotation.IN else Rotation.JOINING
+        return BalancerPhase.STARTING if node.is_ready and phase != BalancerPhase.DOWN else BalancerPhase.DOWN
+    return phase if phase == BalancerPhase.IN else BalancerPhase.JOINING
 
 
-def _phase(pod: Pod) -> Rotation:
+def _phase(pod: Pod) -> BalancerPhase:
     written = pod.metadata.annotations.get(ROTATION_ANNOTATION)
-    return next((each for each in Rotation if each == written), Rotation.STARTING)
+    return next((each for each in BalancerPhase if each == written), BalancerPhase.STARTING)
 
 
 def _balanced_proxies(view: View) -> list[tuple[Node, Pod]]:

@@ -9,7 +9,7 @@ import trio
 
 from orchestr8.api.cluster import ingress_settings
 from orchestr8.api.cluster.api_settings import CLOSING, CLOSING_SECONDS, MOVING
-from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT, ROTATION_ANNOTATION, Rotation
+from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT, ROTATION_ANNOTATION, BalancerPhase
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
@@ -134,7 +134,7 @@ class HandoverReporter:
 
 def _load_balancer_seconds(assignments: Assignments) -> float:
     own = (pod.metadata for pod in assignments.pods().values() if pod.metadata.namespace == "kube-system")
-    has_left = any(each.annotations.get(ROTATION_ANNOTATION) == Rotation.OUT for each in own)
+    has_left = any(each.annotations.get(ROTATION_ANNOTATION) == BalancerPhase.OUT for each in own)
     return _LOAD_BALANCER_SECONDS if assignments.settings().spec.ingress.trusted_proxies and not has_left else 0.0
 
 
