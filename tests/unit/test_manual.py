@@ -31,13 +31,13 @@ PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
-# tests/cluster/data/test_ci_tokens.py runs the kubeconfig and the job of the CI guide.
 # Custom kinds need their definitions, so the tests of those definitions check them.
 _CUSTOM_KINDS = tuple(
     f"apiVersion: {group}/" for group in ("gateway.networking.k8s.io", "ops.orchestr8.io", "snapshot.storage.k8s.io")
 )
 _CHART_VALUES = "kubeScheduler:"  # for kube-prometheus-stack; not an object
-YAML = [text for text in _BLOCKS if not text.startswith((*_CUSTOM_KINDS, _CHART_VALUES, "services:"))]
+_CI_FILES = ("current-context:", "deploy:")  # tests/cluster/data/test_ci_tokens.py runs them
+YAML = [text for text in _BLOCKS if not text.startswith((*_CUSTOM_KINDS, *_CI_FILES, _CHART_VALUES, "services:"))]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 
 

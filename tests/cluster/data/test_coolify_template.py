@@ -7,6 +7,7 @@ import re
 import pytest
 
 from tests.cluster.ingress.asking import ask
+from tests.support.cluster.ingress.ingress import wait_for_response
 from tests.support.cluster.one_host import BUSYBOX, Shell, one_host
 
 TEMPLATE = f"""\
@@ -44,8 +45,8 @@ def test_generated_values_reach_the_pods_and_survive(lab_of):
         (shell.directory / "compose.yaml").write_text(TEMPLATE)
         assert "SERVICE_FQDN_NOTES" in shell.run("orchestr8 deploy .").stderr
 
-        def get(host, namespace="notes"):
-            return ask(shell.host.ip, host, trust=shell(f"orchestr8 certificate ingress-ca {host} -n {namespace}"))[1]
+        def get(host):
+            return ask(shell.host.ip, host, trust=shell(f"orchestr8 certificate ingress-ca {host} -n notes"))[1]
 
         printed = shell("orchestr8 deploy . --host notes.test")
         assert "https://admin.notes.test" in printed
@@ -60,4 +61,6 @@ def test_generated_values_reach_the_pods_and_survive(lab_of):
         shell("orchestr8 compose down; SERVICE_FQDN_NOTES=notes.test orchestr8 compose up")
         assert get("notes.test") == page
         shell("orchestr8 clone notes copy --host copy.test")
-        assert get("admin.copy.test", "copy") == f"admin.copy.test notes {user} {password}\n"
+        trust = shell("orchestr8 certificate ingress-ca admin.copy.test -n copy")
+        copied = wait_for_response(shell.host.ip, "admin.copy.test", trust=trust)  # a clone waits only for its pods
+        assert copied == f"admin.copy.test notes {user} {password}\n"

@@ -100,6 +100,8 @@ def _check_report(owner: Owner, version: Version, report: str) -> None:
         return
     if any(each.spec.type in (operations.RELEASE, operations.RESTORE) for each in owner.unfinished()):
         return  # the next one may have changed the site already
+    if owner.has_crashed and owner.images.newest(app) is not version:
+        return  # after a crash, a report is judged only when all operations have ended
     if not owner.suits_schema(site) or owner.version(app).flaw or owner.version(site.worker) is version:
         owner.report("untrue report: the previous version is running", report[-300:])
 
