@@ -11,7 +11,7 @@ from tests.support.cluster.ingress.ingress import wait_for_response
 from tests.support.cluster.one_host import BUSYBOX, Shell, one_host
 
 TEMPLATE = f"""\
-# slogan: Notes that nobody loses.
+# slogan: A notebook with an admin site.
 # port: 8080
 services:
   admin: &server
