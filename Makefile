@@ -14,7 +14,7 @@
 #   make fuzz          Fuzz our own parsers, outside CI (ONLY=TARGET,..., CPU_SECONDS=N)
 #   make dist          Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
 #
-#   make bench, bench-api, bench-node, bench-peers, bench-store, bench-release, bench-replicated, bench-ui
+#   make bench, bench-api, bench-node, bench-peers, bench-scale, bench-store, bench-release, bench-replicated, bench-ui
 #                      Run benchmarks (QUICK=1, ONLY=PART,...: see docs/development/benchmarks.md)
 #   make conformance   Regenerate the conformance pages by running their tests (ONLY=PATH)
 #   make screenshots   Regenerate docs/images/
@@ -39,7 +39,7 @@ VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdeb
                openssh-client iproute2 busybox-static curl zstd gcc libc6-dev
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test test-unit test-changed test-all test-system test-vm test-podman test-debian check bench bench-api bench-node bench-peers bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server database-servers simulate fuzz conformance lock packages check-packages test-packages install-packages previous-root newest-libraries podman-packages debian-packages vm-images vm-packages replicated-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-unit test-changed test-all test-system test-vm test-podman test-debian check bench bench-api bench-node bench-peers bench-release bench-replicated bench-scale bench-store bench-ui screenshots kubernetes-server database-servers simulate fuzz conformance lock packages check-packages test-packages install-packages previous-root newest-libraries podman-packages debian-packages vm-images vm-packages replicated-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(filter-out 0,$(KEEP)),--keep)
@@ -121,6 +121,10 @@ bench-node: venv packages bench-packages
 
 bench-peers: venv packages .tmp/docker-engine .tmp/nomad
 	$(BIN)/python -m tests.bench.peers $(BENCH_OPTIONS) $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(ROUNDS),--rounds $(ROUNDS))
+
+bench-scale: venv packages bench-packages install-packages kubernetes-server
+	@.ci/packages chromium-headless-shell fonts-dejavu-core
+	$(BIN)/python -m tests.bench.scale $(BENCH_OPTIONS)
 
 bench-release: venv packages install-packages .tmp/pinned-libraries
 	$(BIN)/python -m tests.bench.release $(if $(QUICK),--quick)

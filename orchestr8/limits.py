@@ -101,7 +101,7 @@ STORE_BYTES = 128 * MIB  # deletes are still accepted above this
 STAGED_BYTES = STORE_BYTES + STORE_BYTES // 2  # a staged restore is a whole dump, including keys and request results
 RESTORE_PAUSE_SECONDS = 60.0  # the longest that user writes wait for the pre-restore backup and the swap
 RESTORE_REVISIONS = 1_000_000  # a restore skips this many revisions, so that old ones are not mistaken for new
-DECODED_OBJECTS = 16_384  # cached in decoded form (6 KiB for a pod); others are decoded when read
+DECODED_OBJECTS = 65_536  # cached in decoded form (6 KiB for a pod); more than the pods that fit in the store
 DECODED_BYTES = STORE_BYTES  # of their JSON; a smaller cache would decode a full store again at every scan
 CONVERTED_OBJECTS, CONVERTED_BYTES = 2_048, 16 * MIB  # cached in another API version; the bytes count both forms
 HISTORY_CHANGES = 16_384  # watchers that are further behind must list again
@@ -142,6 +142,8 @@ AUDIT_SOON_SECONDS = 30.0  # interval after an election, and while states differ
 RULES_SECONDS_MAX = 10.0  # the longest wait for the nodes to confirm their Service rules
 RULES_SILENCE_SECONDS = 1.0  # after this, a node that does not respond is assumed to have loaded them
 HEARTBEAT_SECONDS = 1.0
+HEARTBEATS_PER_SECOND = 100  # of all nodes together; in a larger cluster, each node sends them less often
+HEARTBEAT_SECONDS_MAX = 10.0  # as with a kubelet
 NODE_LEASE_SECONDS = 5.0  # a node that is silent for this long is NotReady
 NODE_RESTART_SECONDS = 20.0  # used instead if the worker has announced a restart
 # When a node has been silent for this long, another node announces its load balancer addresses. A heartbeat takes up to

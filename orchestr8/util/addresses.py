@@ -7,10 +7,13 @@ the address is written to a rule set or a resolv.conf. Kubernetes rejects zones 
 from __future__ import annotations
 
 import ipaddress
+from functools import lru_cache
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
+_ADDRESS_CHARS = 45
+_CACHED_ADDRESSES = 4_096  # parsing is slow, and many decisions read the addresses of all nodes
 SHARED_RANGE = ipaddress.ip_network("100.64.0.0/10")  # carrier-grade NAT and Tailscale (RFC 6598)
 _PRIVATE_RANGES = (
     SHARED_RANGE,
@@ -33,8 +36,26 @@ def is_routable_unicast(address: Address) -> bool:
     return not (address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified)
 
 
+def canonical_address(text: str) -> str:
+    """Return the address in canonical form, or "" if it is not an IP address."""
+    return _canonical_address(text) if len(text) <= _ADDRESS_CHARS else ""
+
+
 def unicast_address(text: str) -> str:
     """Return the canonical form of a routable unicast address, or "" for any other text."""
+    return _unicast_address(text) if len(text) <= _ADDRESS_CHARS else ""
+
+
+@lru_cache(_CACHED_ADDRESSES)
+def _canonical_address(text: str) -> str:
+    try:
+        return str(parse_address(text))
+    except ValueError:
+        return ""
+
+
+@lru_cache(_CACHED_ADDRESSES)
+def _unicast_address(text: str) -> str:
     try:
         address = parse_address(text)
     except ValueError:

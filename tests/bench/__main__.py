@@ -4,7 +4,7 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery, rehearsal. The part `year` runs only
+store, bounds, idle, pods, restart, leader, worker, api, release, recovery, rehearsal. The part `year` runs only
 when it is named, and takes over an hour.
 """
 
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, rehearsal, scale, writes
+from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, rehearsal, writes
 from tests.bench.client import Way
 from tests.bench.run import Run, parts_of
 from tests.bench.year import weeks
@@ -26,7 +26,7 @@ from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
 _WITH_WORKERS = ("idle", "pods", "restart", "leader", "worker")
-_WITH_MASTERS_ONLY = ("scale", "api")
+_WITH_MASTERS_ONLY = ("api",)
 _PARTS = ("decisions", "store", "bounds", *_WITH_WORKERS, *_WITH_MASTERS_ONLY, "release", "recovery", "rehearsal")
 
 
@@ -40,7 +40,6 @@ class Length:
     cuts: int = 5
     hand_overs: int = 5
     workers: int = 5
-    thousands: int = 5
     load_seconds: float = 3.0
     idle_seconds: float = 60.0
     etcd_idle_seconds: float = 20.0
@@ -50,7 +49,7 @@ class Length:
     rehearsals: int = 3
 
 
-_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8, 1, 1)
+_QUICK = Length(3, 1, 2, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8, 1, 1)
 
 
 class Suite(Run):
@@ -104,12 +103,11 @@ def with_workers(run: Suite, peer: etcd.EtcdCluster) -> list[str]:
 
 
 def with_masters_only(run: Suite, peer: etcd.EtcdCluster) -> list[str]:
-    """Run the parts that need only three masters and hollow nodes. Return any leaked resources."""
+    """Run the parts that need only three masters. Return any leaked resources."""
     lab = Lab(hosts=["m1", "m2", "m3"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside:
         cluster.start_masters()
         way = Way(inside, cluster.kubeconfig)
-        run.part("scale", lambda: scale.bound_and_listed(cluster, way, run.length.thousands))
         run.part("api", lambda: writes.through_the_api(cluster, way, run.length.load_seconds, peer))
     return traces(lab.id)
 

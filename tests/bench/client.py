@@ -122,13 +122,13 @@ class Watch:
 
 
 @contextmanager
-def watching(way: Way, server: str, path: str) -> Iterator[Watch]:
+def watching(way: Way, server: str, path: str, selector: str = "") -> Iterator[Watch]:
     """Watch a collection for future changes, without events for existing objects."""
     with Requests(way, server) as ask:
         revision = ask("GET", f"{path}?limit=1")["metadata"]["resourceVersion"]
     connection = way.connect(server, timeout_seconds=600)
     sock = connection.sock
-    watch = Watch(connection, f"{path}?watch=true&resourceVersion={revision}")
+    watch = Watch(connection, f"{path}?watch=true&resourceVersion={revision}&labelSelector={selector}")
     try:
         yield watch
     finally:

@@ -7,12 +7,9 @@ visit uses a new profile with an empty cache and logs in with a login link.
 from __future__ import annotations
 
 import argparse
-import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from itertools import count
 from pathlib import Path
 
@@ -24,17 +21,13 @@ from tests.bench import machine
 from tests.bench.figures import Figure, Series
 from tests.bench.objects import DEPLOYMENTS, PODS, deployment
 from tests.bench.run import Run
-from tests.cluster.api import until
+from tests.bench.scale.systems import simulated_nodes
+from tests.cluster.api import is_ready, until
 from tests.cluster.dashboard.browser import Tab, chromium, new_profile
 from tests.cluster.dashboard.lone_master import LoneMaster, lone_master
 from tests.cluster.dashboard.people import login_link
 
-_PODS_PER_NODE, _WRITERS = 100, 10
-_RUNNING = {
-    "phase": "Running",
-    "conditions": [{"type": name, "status": "True"} for name in ("PodScheduled", "ContainersReady", "Ready")],
-    "containerStatuses": [{"name": "c", "ready": True, "started": True, "state": {"running": {}}}],
-}
+_PODS_PER_NODE = 100
 _RECORD = """
 window.shift = 0;
 new PerformanceObserver((list) => list.getEntries().forEach((each) => (shift += each.value)))
@@ -49,7 +42,11 @@ _numbers = count()
 
 
 def measure(nodes: int, browsers: int, rounds: int, seconds: float) -> list[Figure]:
-    with lone_master() as master, _hollow_nodes(master, nodes):
+    with (
+        lone_master() as master,
+        simulated_nodes("hollow", master.directory / "data/pki", nodes, master.rpc_address) as hollow,
+    ):
+        until("all nodes have registered", hollow.count_settled, holds=lambda settled: settled == nodes)
         _fill(master, nodes)
         pods = f"{nodes * _PODS_PER_NODE:,} pods"
         with chromium() as browser:
@@ -133,44 +130,21 @@ def _processor_percent(master: LoneMaster, seconds: float, changes: bool) -> flo
 
 
 def _fill(master: LoneMaster, nodes: int) -> None:
-    """Create one Deployment per node, and mark its pods as running because hollow nodes report no pod status."""
+    """Create one Deployment per node, and wait until its pods are ready."""
     with _client(master) as api:
         for number in range(nodes):
             api.request("POST", DEPLOYMENTS, deployment(f"app-{number}", _PODS_PER_NODE))
-        bound = until(
-            "all pods are bound",
-            lambda: [each["metadata"]["name"] for each in api.get(PODS)["items"] if each["spec"].get("nodeName")],
+        until(
+            "all pods are ready",
+            lambda: [each["metadata"]["name"] for each in api.get(PODS)["items"] if is_ready(each)],
             holds=lambda names: len(names) == nodes * _PODS_PER_NODE,
             seconds=300,
             step=1,
         )
 
-    def report(names: list[str]) -> None:
-        with _client(master) as api:
-            for name in names:
-                api.request("PATCH", f"{PODS}/{name}/status", {"status": _RUNNING}, content_type=MERGE)
-
-    with ThreadPoolExecutor(_WRITERS) as writers:
-        list(writers.map(report, (bound[first::_WRITERS] for first in range(_WRITERS))))
-
 
 def _client(master: LoneMaster) -> closing[ApiClient]:
     return closing(ApiClient(access.load([master.directory / "admin"])))
-
-
-@contextmanager
-def _hollow_nodes(master: LoneMaster, nodes: int) -> Iterator[None]:
-    program = [
-        sys.executable,
-        "-m",
-        "tests.bench.hollow",
-        f"{master.directory}/data/pki",
-        str(nodes),
-        master.rpc_address,
-    ]
-    with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=machine.ROOT) as process:
-        assert process.stdout.readline() == b"ready\n", "the hollow nodes have not registered"
-        yield
 
 
 def main() -> int:

@@ -61,6 +61,11 @@ def memory_mb(pid: int) -> dict[str, float]:
     return {name.lower(): kib[name] * 1.024e-3 for name in ("Pss", "Rss", "Anonymous")}
 
 
+def peak_memory_mb(pid: int) -> float:
+    """Return the highest resident memory (RSS) since the process started."""
+    return int(_read(f"/proc/{pid}/status").partition("VmHWM:")[2].split()[0]) * 1.024e-3
+
+
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of the process and of its reaped children."""
     return sum(int(field) for field in _stat(pid)[11:15]) / _TICKS_PER_SECOND

@@ -62,6 +62,18 @@ class Server:
     def pid(self) -> int:
         return self._processes[-1].pid
 
+    @property
+    def pids(self) -> list[int]:
+        return [process.pid for process in self._processes]
+
+    def restart(self) -> None:
+        """Kill kube-apiserver and start it again. The other programs keep running."""
+        process = next(each for each in self._processes if str(PROGRAM) in each.args)
+        process.kill()
+        process.wait()
+        self._processes.remove(process)
+        self.run(*process.args[process.args.index(str(PROGRAM)) :])
+
     def api(self) -> Api:
         """Return a client that authenticates as the administrator."""
         return Api(_here, self.kubeconfig)
@@ -74,7 +86,7 @@ class Server:
     def _start_etcd(self) -> str:
         etcd_port, peer_port = free_port(self._address), free_port(self._address)
         etcd, peer = f"http://{self._address}:{etcd_port}", f"http://{self._address}:{peer_port}"
-        self._run(
+        self.run(
             "etcd",
             f"--data-dir={self._directory}/etcd",
             *(f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}"),
@@ -90,7 +102,7 @@ class Server:
         api_port = free_port(self._address)
         self.url = f"https://{self._address}:{api_port}"
         self._write_identities()
-        self._run(
+        self.run(
             str(PROGRAM),
             f"--etcd-servers={self._etcd_url or self._start_etcd()}",
             *(f"--bind-address={self._address}", f"--secure-port={api_port}"),
@@ -144,7 +156,7 @@ class Server:
         self.kubeconfig.write_text(kubeconfig.render(authority, certificates.admin(), [self.url], now))
         (self._directory / "tokens.csv").write_text(f"{TOKEN},kubernetes-admin,1,{certificates.ADMINS}\n")
 
-    def _run(self, program: str, *arguments: str) -> None:
+    def run(self, program: str, *arguments: str) -> None:
         """Start a program that is killed at the latest when this thread exits."""
         command = ["setpriv", "--pdeathsig", "KILL", program, *arguments]
         with (self._directory / f"{Path(program).name}.log").open("wb") as log:

@@ -15,7 +15,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.service import EndpointSlice
-from orchestr8.util.addresses import parse_address, parse_network
+from orchestr8.util.addresses import canonical_address, parse_address, parse_network
 
 API_SERVICE = ("default", "kubernetes")  # namespace and name; the EndpointSlice of this name lists the masters
 _SSH, _API, _RPC = 22, 6443, 7443
@@ -48,13 +48,13 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
         """Check an external address and port of a Service."""
         if why := self.address_problem(address):
             return why
-        return self.port_problem(protocol, port) if _canonical(address) in self.nodes else ""
+        return self.port_problem(protocol, port) if canonical_address(address) in self.nodes else ""
 
     def address_problem(self, address: str) -> str:
         """Check an external address of a Service, regardless of the port."""
         if why := special_purpose_problem(address):
             return f"{address} {why}"
-        return f"{address} is the address of a master" if _canonical(address) in self.masters else ""
+        return f"{address} is the address of a master" if canonical_address(address) in self.masters else ""
 
     def external_ip_problem(self, address: str) -> str:
         """Check an entry of ``spec.externalIPs`` against the ranges that the operator allows."""
@@ -71,10 +71,12 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
     def is_assigned_to_services(self, address: str) -> bool:
         """Return whether an operator set the address aside for ``spec.externalIPs``, rather than allowing any."""
         ranges = (parse_network(each) for each in self.external_ranges)
-        return bool(_canonical(address)) and any(each.prefixlen and parse_address(address) in each for each in ranges)
+        return bool(canonical_address(address)) and any(
+            each.prefixlen and parse_address(address) in each for each in ranges
+        )
 
     def is_host(self, address: str) -> bool:
-        return _canonical(address) in self.nodes | self.masters
+        return canonical_address(address) in self.nodes | self.masters
 
 
 def host_reservations(
@@ -95,7 +97,7 @@ def host_reservations(
     overlay = {("UDP", port) for port in (network.vxlan_port or DEFAULT_VXLAN_PORT, wireguard, wireguard + 1)}
     served = {port.number for port in (api.ports if api is not None else ()) if port.number}
     endpoints = api.endpoints if api is not None else ()
-    hosts = {_canonical(host) for host in (*masters, *(ip for each in endpoints for ip in each.addresses))}
+    hosts = {canonical_address(host) for host in (*masters, *(ip for each in endpoints for ip in each.addresses))}
     addresses = {node.metadata.name: _node_addresses(node) for node in nodes}
     own = frozenset[str]().union(*addresses.values())
     return HostReservations(
@@ -126,12 +128,6 @@ def special_purpose_problem(address: str) -> str:
 
 def _node_addresses(node: Node) -> set[str]:
     """Include the node's public address, at which a master on the same host may be registered."""
-    return {_canonical(each.address) for each in node.status.addresses if each.type in ("InternalIP", "ExternalIP")}
-
-
-def _canonical(address: str) -> str:
-    """Return the address in canonical form, or "" if it is not an IP address."""
-    try:
-        return str(parse_address(address))
-    except ValueError:
-        return ""
+    return {
+        canonical_address(each.address) for each in node.status.addresses if each.type in ("InternalIP", "ExternalIP")
+    }

@@ -84,11 +84,15 @@ class NodeAssignments:
         self._sent: dict[Key, bytes] = {}
         self._pods: dict[Key, frozenset[Key]] = {}
 
-    def full_state(self, view: View) -> list[AssignmentsMessage]:
-        """Return messages with the node's complete state, discarding the record of earlier messages."""
+    def full_state(self, view: View, *, with_public: bool = True) -> list[AssignmentsMessage]:
+        """Return messages with the node's complete state, discarding the record of earlier messages.
+
+        Without ``with_public``, the only public objects are its own Node and the settings, which refer to Secrets.
+        """
         self.refers_to, self._sent, self._pods = {}, {}, {}
         self.policies.close()
-        keys: list[Key] = [stored.key for kind in PUBLIC_KINDS for stored in view.stored_list(kind)]
+        kinds = PUBLIC_KINDS if with_public else ("ClusterSettings",)
+        keys = [Key("Node", "", self.node), *(stored.key for kind in kinds for stored in view.stored_list(kind))]
         keys += [stored.key for stored in view.stored_list("PersistentVolume")]
         keys += [_key(pod) for pod in view.pods_on(self.node)]
         updates = [(key, data) for key, data in self._collect_updates(view, keys) if data is not None]
@@ -106,15 +110,7 @@ class NodeAssignments:
 
     def changes(self, view: View, keys: Iterable[Key]) -> list[AssignmentsMessage]:
         """Return messages for the changes among ``keys``; none if the worker is up to date."""
-        updates = self._collect_updates(view, keys)
-        deleted = [(key.kind, key.namespace, key.name) for key, data in updates if data is None]
-        parts = _parts((key, data) for key, data in updates if data is not None)
-        messages = [AssignmentsMessage(revision=view.revision, put=_objects(part), gone=[]) for part in parts]
-        if deleted and not messages:
-            messages.append({"revision": view.revision, "put": [], "gone": deleted})
-        elif deleted:
-            messages[0]["gone"] = deleted
-        return messages
+        return change_messages(self._collect_updates(view, keys), view.revision)
 
     def is_needed(self, key: Key) -> bool:
         return key in self.refers_to
@@ -201,6 +197,18 @@ class NodeAssignments:
         if not allowed and isinstance(stored.obj, PersistentVolume):
             allowed = must_remove_directory(view, stored.obj, self.node)
         return stored.json if allowed else None
+
+
+def change_messages(updates: list[ObjectUpdate], revision: int) -> list[AssignmentsMessage]:
+    """Split updates into messages that each fit in a frame."""
+    deleted = [(key.kind, key.namespace, key.name) for key, data in updates if data is None]
+    parts = _parts((key, data) for key, data in updates if data is not None)
+    messages = [AssignmentsMessage(revision=revision, put=_objects(part), gone=[]) for part in parts]
+    if deleted and not messages:
+        messages.append({"revision": revision, "put": [], "gone": deleted})
+    elif deleted:
+        messages[0]["gone"] = deleted
+    return messages
 
 
 def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:

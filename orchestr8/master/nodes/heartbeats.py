@@ -12,6 +12,9 @@ that the nodes are down. ``restart_leases`` treats every node as last seen no ea
 A worker announces a planned restart, such as for an upgrade. Its missing heartbeats are then ignored until it returns
 or the grace period expires. Masters share this with each other as a negative age.
 
+In a large cluster, a worker may announce that it will skip some heartbeats. It counts as seen until the last of those,
+so every timeout starts later and keeps its length.
+
 Pure: the time is passed in, in monotonic seconds.
 """
 
@@ -26,6 +29,12 @@ from orchestr8.raft.core.quorum import is_majority
 # A report older than this no longer shows where nodes are connected.
 REPORT_SECONDS = limits.NODE_LEASE_SECONDS
 _FORGET_SECONDS = 600.0
+_RECONNECT_INTERVALS = 6  # one until a node notices that its master is gone, and the rest for all handshakes
+
+
+def heartbeat_interval(nodes: int) -> float:
+    """Return the seconds between the heartbeats of a node in a cluster of this size."""
+    return min(max(limits.HEARTBEAT_SECONDS, nodes // limits.HEARTBEATS_PER_SECOND), limits.HEARTBEAT_SECONDS_MAX)
 
 
 class Heartbeats:
@@ -35,8 +44,10 @@ class Heartbeats:
     updates it.
     """
 
-    def __init__(self, me: str, members: Iterable[str], now: float) -> None:
+    def __init__(self, me: str, members: Iterable[str], now: float, count_nodes: Callable[[], int] = lambda: 0) -> None:
         self._me = me
+        self._count_nodes = count_nodes
+        self.interval_seconds = heartbeat_interval(count_nodes())
         self.set_members(members)
         self._last_seen: dict[str, float] = {}
         self._connected: set[str] = set()
@@ -58,8 +69,14 @@ class Heartbeats:
     # -- queries --------------------------------------------------------------------------------------
 
     def last_seen(self, node: str) -> float:
-        """Return the monotonic time of the last heartbeat, or the time this master started listening if later."""
-        return max(self._last_seen.get(node, self._listening_since), self._listening_since)
+        """Return the monotonic time of the last heartbeat, or the time this master started listening if later.
+
+        In a large cluster the result can lie in the future, because nodes skip heartbeats and take long to reconnect.
+        """
+        seen_at = self._last_seen.get(node, -math.inf)
+        if seen_at > self._listening_since:
+            return seen_at
+        return self._listening_since + _RECONNECT_INTERVALS * (self.interval_seconds - limits.HEARTBEAT_SECONDS)
 
     def expected_until(self, node: str) -> float:
         """Return when the grace period of the node's announced restart ends, or minus infinity if there is none."""
@@ -122,8 +139,9 @@ class Heartbeats:
     def disconnected(self, node: str) -> None:
         self._connected.discard(node)
 
-    def record_heartbeat(self, node: str, now: float) -> None:
-        self._last_seen[node] = now
+    def record_heartbeat(self, node: str, now: float, next_seconds: float = limits.HEARTBEAT_SECONDS) -> None:
+        skipped_seconds = min(next_seconds, limits.HEARTBEAT_SECONDS_MAX) - limits.HEARTBEAT_SECONDS
+        self._last_seen[node] = now + max(0.0, skipped_seconds)
 
     def expect_restart(self, node: str, now: float) -> None:
         """Start the grace period of a node that has announced a worker restart."""
@@ -149,6 +167,7 @@ class Heartbeats:
         """Detect whether this master was suspended or partitioned, and forget long-absent nodes. Call once per
         period.
         """
+        self.interval_seconds = heartbeat_interval(self._count_nodes())
         has_majority = self.may_reach_majority(now)
         if has_majority and not self._had_majority:
             self.restart_leases(now)

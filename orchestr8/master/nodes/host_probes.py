@@ -13,6 +13,7 @@ kubelet port can: a worker opens it only after it has reached a master, and the 
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from random import Random
 
@@ -38,6 +39,7 @@ Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this addr
 WorkerProbe = Callable[[Node], Awaitable[bool]]
 
 _PROBING_PEERS = 2
+_PROBES_AT_ONCE = 100  # the other silent nodes wait for their turn, and stay Ready meanwhile
 _ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the probing nodes
 # By this time after the busy lease, pods that have a controller are evicted whatever the probes find.
 _PROBED_SECONDS = limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
@@ -94,11 +96,18 @@ class HostProber:
             while True:
                 await trio.sleep_until(next_tick(limits.HEARTBEAT_SECONDS))
                 silent, healthy = self._silent_and_healthy()
-                for node in silent:
-                    if node.metadata.name not in probed:
-                        probed.add(node.metadata.name)
-                        others = [each.metadata.name for each in healthy if site_of(each) == site_of(node)]
-                        nursery.start_soon(probe, node, self._rng.sample(others, min(_PROBING_PEERS, len(others))))
+                due = sorted((node for node in silent if node.metadata.name not in probed), key=self._probed_at)
+                by_site = defaultdict(list)
+                for node in healthy if due else ():
+                    by_site[site_of(node)].append(node.metadata.name)
+                for node in due[: _PROBES_AT_ONCE - len(probed)]:
+                    probed.add(node.metadata.name)
+                    others = by_site[site_of(node)]
+                    nursery.start_soon(probe, node, self._rng.sample(others, min(_PROBING_PEERS, len(others))))
+
+    def _probed_at(self, node: Node) -> float:
+        evidence = self.evidence(node.metadata.name)
+        return max(evidence.answered_at, evidence.unanswered_at)
 
     def _silent_and_healthy(self) -> tuple[list[Node], list[Node]]:
         """Return the unresponsive nodes that are still worth probing, and the healthy nodes."""

@@ -16,7 +16,6 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.core.events import EventReport, PurgedData
 from orchestr8.api.encoding import codec
@@ -87,10 +86,10 @@ class NodeService:
         self.admit: AdmitWrites = admit_all
         self.audit_purge: Callable[[PurgedData, str], None] = lambda data, user: None
         self._feeds = Feeds(store)
-        self.heartbeats = Heartbeats(me, members, trio.current_time())
+        self.heartbeats = Heartbeats(me, members, trio.current_time(), lambda: store.view().count("Node"))
         self._usages = UsageCache()
         self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, rng)
-        self.rules = RuleConfirmations(store, self.workers)
+        self.rules = RuleConfirmations(store, self.workers, self._feeds.sent_revision)
         self.on_connection = self.workers.on_connection
         self.service = RpcService(
             node_rpc.NODE_REGISTER.handled_by(self._register),
@@ -152,11 +151,12 @@ class NodeService:
         may_pin = registration.may_pin_sandboxes(self._store.view(), sent)
         await self._write(step, creator=peer.name)
         self.workers.use_registered(name, peer)
-        self.heartbeats.record_heartbeat(name, trio.current_time())
+        interval = self.heartbeats.interval_seconds
+        self.heartbeats.record_heartbeat(name, trio.current_time(), interval)
         node = self._store.view().get(Node, "", name)
         pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
         masters = list(self._members.values())
-        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, limits.HEARTBEAT_SECONDS, masters, may_pin)
+        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, may_pin)
 
     async def _leave(self, peer: RpcPeer, params: node_rpc.LeaveParams) -> None:
         """Remove the node of an uninstalled worker, unless another machine has since taken its name."""
@@ -169,10 +169,12 @@ class NodeService:
         now = trio.current_time()
         if not self.heartbeats.may_reach_majority(now):
             raise Unavailable(_NO_MAJORITY)
-        self.heartbeats.record_heartbeat(name, now)
+        self.heartbeats.record_heartbeat(name, now, heartbeat.next_seconds)
         if heartbeat.leaving:
             self.heartbeats.expect_restart(name, now)
-        return node_rpc.HeartbeatResult(list(self._members.values()), apart=True)
+        return node_rpc.HeartbeatResult(
+            list(self._members.values()), apart=True, interval_seconds=self.heartbeats.interval_seconds
+        )
 
     async def _record_usage(self, peer: RpcPeer, params: node_rpc.NodeUsage) -> None:
         self._usages.add(node_name(peer), params, trio.current_time())
@@ -254,7 +256,7 @@ class NodeService:
     ) -> None:
         # A partitioned master would send stale state, which could make the worker stop pods.
         await self._store.read_barrier()
-        await self._feeds.serve(node_name(peer), stream)
+        await self._feeds.serve(node_name(peer), stream, reads_packs=params.reads_packs)
 
     # -- writing --------------------------------------------------------------------------------------
 

@@ -7,6 +7,7 @@ node. One poll of the masters serves all waiting callers, and runs only while th
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -25,6 +26,7 @@ from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.util.wakeup import Wakeup
 
 _POLL_SECONDS = 0.05
+_MANY_NODES, _SLOW_POLL_SECONDS = 100, 0.15  # each poll visits every node
 _RESPONSIVE_SECONDS = 0.5  # a worker that is still loading its rules responds more often than this
 _RETRY_SECONDS = 1.0
 
@@ -49,8 +51,8 @@ class _Worker:
 class RuleConfirmations:
     """Collects the revisions of the nodes' Service rules. ``run`` must be running."""
 
-    def __init__(self, store: NodeStore, sessions: WorkerSessions) -> None:
-        self._store, self._sessions = store, sessions
+    def __init__(self, store: NodeStore, sessions: WorkerSessions, sent_revision: Callable[[str], int | None]) -> None:
+        self._store, self._sessions, self._sent_revision = store, sessions, sent_revision
         self._workers: dict[str, _Worker] = {}
         self._awaited = 0  # the highest revision that a caller on this master has waited for
         self._requested = 0  # the same for all masters
@@ -90,9 +92,16 @@ class RuleConfirmations:
             while True:
                 await self._questions_due.wait()
                 for node, worker in self._workers.items():
-                    if worker.revision < self._requested and not worker.is_being_asked:
+                    if worker.revision >= self._requested or worker.is_being_asked:
+                        continue
+                    sent = self._sent_revision(node)
+                    if sent is not None and sent <= worker.revision:  # its turn in the broadcast has not come yet
+                        worker.loading_at = trio.current_time()
+                    else:
                         worker.is_being_asked = True
-                        nursery.start_soon(self._ask_worker, node, worker)
+                        nursery.start_soon(
+                            self._ask_worker, node, worker, min(self._requested, sent or self._requested)
+                        )
 
     async def _poll_masters(self) -> None:
         while True:
@@ -105,7 +114,7 @@ class RuleConfirmations:
             self._slowest = min((each.slowest for each in reports if each.slowest is not None), default=math.inf)
             self._polled.set()
             self._polled = trio.Event()
-            await trio.sleep(_POLL_SECONDS)
+            await trio.sleep(_POLL_SECONDS if len(loaded) <= _MANY_NODES else _SLOW_POLL_SECONDS)
 
     async def _handle_poll(self, peer: RpcPeer, params: RulesParams) -> RulesReport:
         self._sessions.check_master(peer)
@@ -120,13 +129,13 @@ class RuleConfirmations:
         slowest = min((each.revision for each in self._workers.values() if each.loading_at > since), default=None)
         return RulesReport({node: each.revision for node, each in self._workers.items()}, slowest)
 
-    async def _ask_worker(self, node: str, worker: _Worker) -> None:
-        params = RulesParams(self._requested)
+    async def _ask_worker(self, node: str, worker: _Worker, revision: int) -> None:
+        params = RulesParams(revision)
         with trio.move_on_after(limits.RULES_SECONDS_MAX):
             try:
                 async with RULES_LOADED.open_on(self._sessions, node, params) as stream:
                     worker.revision = await stream.receive()
-                worker.loading_at = trio.current_time() if worker.revision < params.revision else -math.inf
+                worker.loading_at = trio.current_time() if worker.revision < self._requested else -math.inf
             except (Orchestr8Error, trio.EndOfChannel):  # it has disconnected, cannot load rules, or is older
                 await trio.sleep(_RETRY_SECONDS)
         worker.is_being_asked = False

@@ -7,6 +7,7 @@ seconds.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 
 from orchestr8 import limits
@@ -17,11 +18,13 @@ class UsageCache:
     """Latest usage of the nodes connected to this master."""
 
     def __init__(self) -> None:
-        self._reported: dict[str, tuple[float, NodeUsage]] = {}
+        self._reported: OrderedDict[str, tuple[float, NodeUsage]] = OrderedDict()  # oldest first
 
     def add(self, node: str, usage: NodeUsage, now: float) -> None:
         self._reported[node] = (now, usage)
-        self._reported = {name: each for name, each in self._reported.items() if _is_fresh(each[0], now)}
+        self._reported.move_to_end(node)
+        while not _is_fresh(next(iter(self._reported.values()))[0], now):
+            self._reported.popitem(last=False)
 
     def current(self, now: float) -> dict[str, NodeUsage]:
         return {node: usage for node, (reported_at, usage) in self._reported.items() if _is_fresh(reported_at, now)}

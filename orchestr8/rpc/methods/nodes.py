@@ -40,11 +40,13 @@ class HeartbeatParams(msgspec.Struct, frozen=True, omit_defaults=True):
     boot_id: str
     sequence: int
     leaving: bool | None = None  # the worker is about to restart
+    next_seconds: Annotated[float, msgspec.Meta(ge=0)] = limits.HEARTBEAT_SECONDS  # until its next heartbeat
 
 
 class HeartbeatResult(msgspec.Struct, frozen=True):
     masters: list[str] = []
     apart: bool = False  # the master accepts heartbeats on a separate connection
+    interval_seconds: float = limits.HEARTBEAT_SECONDS  # the longest that the worker may wait between heartbeats
 
 
 class LeaveParams(msgspec.Struct, frozen=True):
@@ -53,6 +55,7 @@ class LeaveParams(msgspec.Struct, frozen=True):
 
 class AssignmentsParams(msgspec.Struct, frozen=True):
     revision: int = 0
+    reads_packs: bool = False
 
 
 class AssignedObject(TypedDict):
@@ -61,9 +64,13 @@ class AssignedObject(TypedDict):
 
 
 class AssignmentsMessage(TypedDict, total=False):
-    """A part of the full set (``objects``), or changes to it (``put`` and ``gone``)."""
+    """A part of the full set (``objects``), or changes to it (``put`` and ``gone``).
+
+    ``packs`` hold further changes (rpc/packs.py), which apply first and in order.
+    """
 
     revision: int
+    packs: list[bytes]
     objects: list[AssignedObject]
     full: bool
     more: bool

@@ -7,6 +7,7 @@ part arrives. The set is also saved to disk, so that a worker can start its pods
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import chain
 from typing import Self
 
 import msgspec
@@ -33,6 +34,7 @@ from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.pki.encryption_keys import FIRST
 from orchestr8.rpc.methods.nodes import AssignmentsMessage
+from orchestr8.rpc.packs import unpack
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -95,6 +97,16 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         """
         base = {} if message.get("full") else dict(self.objects if self.pending is None else self.pending)
         undecodable: dict[ObjectKey, str] = {}
+        for part in chain(map(unpack, message.get("packs") or ()), [message]):
+            self._apply(part, base, undecodable)
+        if message.get("more"):
+            return msgspec.structs.replace(self, pending=base, undecodable=undecodable)
+        revision = int(message.get("revision") or 0)
+        return Assignments(revision=revision, objects=base, undecodable=undecodable, static=self.static)
+
+    def _apply(
+        self, message: AssignmentsMessage, base: dict[ObjectKey, Object], undecodable: dict[ObjectKey, str]
+    ) -> None:
         for item in (*(message.get("objects") or ()), *(message.get("put") or ())):
             if item["kind"] not in KINDS:
                 continue
@@ -112,10 +124,6 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
                 base[name] = obj
         for gone in message.get("gone") or ():
             base.pop(gone, None)
-        if message.get("more"):
-            return msgspec.structs.replace(self, pending=base, undecodable=undecodable)
-        revision = int(message.get("revision") or 0)
-        return Assignments(revision=revision, objects=base, undecodable=undecodable, static=self.static)
 
     def _previous_version(self, kind: str, data: bytes) -> tuple[ObjectKey, Object | None]:
         """Return the key of an undecodable object and its previous version, if any."""

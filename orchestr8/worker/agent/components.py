@@ -146,6 +146,7 @@ class NetworkComponents:
             woken=core.services_due,
             report_error=core.context.outbox.node_error_reporter(settings.node_name),
             on_loaded=self._on_rules_loaded,
+            on_announcing=core.link.set_announcing,
             on_handover=core.status_due.set,
         )
         self.policies = NodeNetworkPolicies(

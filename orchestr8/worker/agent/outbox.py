@@ -41,6 +41,7 @@ class Outbox:
     """Queues reports for the masters and sends them while a session lasts."""
 
     def __init__(self) -> None:
+        self.patience_seconds = 0.0  # added to the timeouts in a large cluster
         self._statuses: dict[PodName, node_rpc.PodReport] = {}
         self._unsent = WorkQueue[PodName]()
         self._finished = WorkQueue[PodName]()
@@ -155,7 +156,7 @@ class Outbox:
             tuple(self._statuses[pod] for pod in unsent),
             tuple(node_rpc.PodIdentity(*pod) for pod in finished),
         )
-        with trio.fail_after(_CALL_SECONDS):
+        with trio.fail_after(_CALL_SECONDS + self.patience_seconds):
             response = await node_rpc.NODE_STATUS.call(master, params)
         for rejected in response.refused:
             get_logger().info("the master rejected a pod status", uid=rejected.uid, why=rejected.message)
@@ -168,7 +169,7 @@ class Outbox:
     async def _send_usage(self, master: RpcCaller, report: node_rpc.NodeUsage) -> None:
         self._usage = None
         try:
-            with trio.fail_after(_CALL_SECONDS):
+            with trio.fail_after(_CALL_SECONDS + self.patience_seconds):
                 await node_rpc.NODE_USAGE.call(master, report)
         except Orchestr8Error as error:  # older masters lack this call, and a newer report follows soon
             get_logger().debug("failed to report resource usage", why=error.message)
@@ -177,7 +178,7 @@ class Outbox:
         """Send volume reports without retrying. Their producers repeat them until the assignments reflect them."""
         reports = self._volumes.get(len(self._volumes))
         try:
-            with trio.fail_after(_CALL_SECONDS):
+            with trio.fail_after(_CALL_SECONDS + self.patience_seconds):
                 await node_rpc.NODE_VOLUMES.call(master, node_rpc.VolumeDirectoryReportsParams(list(reports)))
         except Orchestr8Error as error:
             get_logger().info("failed to report volume changes", why=error.message, volumes=len(reports))
@@ -187,7 +188,7 @@ class Outbox:
         batch = [self._events[index] for index in range(min(len(self._events), _EVENTS_IN_CALL))]
         purges: list[EventReport] = []
         try:
-            with trio.fail_after(_CALL_SECONDS):
+            with trio.fail_after(_CALL_SECONDS + self.patience_seconds):
                 await node_rpc.NODE_EVENTS.call(master, node_rpc.EventsParams(tuple(batch)))
         except Orchestr8Error as error:
             # Events are informational, so unlike statuses they are dropped after one attempt. The audit log needs

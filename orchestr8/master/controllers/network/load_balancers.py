@@ -71,10 +71,12 @@ class LoadBalancerState(msgspec.Struct, frozen=True):
 
 def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan:
     """Reconcile all Services at once; ``key`` is constant."""
+    services = sorted(filter(_is_relevant, view.list(Service)), key=_age)
+    if not services:
+        return Plan()
     nodes, cluster = view.list(Node), cluster_settings.cluster_settings(view)
     kept = reservations.host_reservations(cluster, nodes, view.get(EndpointSlice, *reservations.API_SERVICE))
     pools = AddressPools(cluster.spec.load_balancer, kept)
-    services = sorted(view.list(Service), key=_age)
     classes = _OUR_CLASSES if cluster.spec.load_balancer.require_class else (*_OUR_CLASSES, None, "")
     managed = [each for each in services if _is_ours(each, classes) and each.metadata.deletion_timestamp is None]
     pools.reserve((each.metadata.uid, api.addresses(each)) for each in managed if _wants_pool(each, pools))
@@ -103,7 +105,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     """Yield the controller's only key if the change can affect a load balancer."""
     sides = [side.obj if side is not None else None for side in (change.before, change.after)]
     if any(isinstance(each, Service) for each in sides):
-        if any(isinstance(e, Service) and (e.spec.type == _TYPE or find_condition(e, api.CONDITION)) for e in sides):
+        if any(isinstance(each, Service) and _is_relevant(each) for each in sides):
             yield _ALL
     elif any(isinstance(each, EndpointSlice) for each in sides):
         owners = [
@@ -155,6 +157,10 @@ def _assign_addresses(
 def _nodes_with_endpoints(view: View, service: Service) -> frozenset[str]:
     selector = selectors.from_labels({SERVICE_NAME: service.metadata.name})
     return nodes_with_endpoints(view.matching(EndpointSlice, service.metadata.namespace, selector))
+
+
+def _is_relevant(service: Service) -> bool:
+    return service.spec.type == _TYPE or find_condition(service, api.CONDITION) is not None
 
 
 def _is_ours(service: Service, classes: Collection[str | None]) -> bool:

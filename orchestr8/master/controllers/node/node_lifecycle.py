@@ -72,11 +72,14 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     is_overdue = detector.is_silent(key.name, now)
     silent = is_overdue and not detector.keeps_readiness(view, node, now)
     silence = _silence_message(key.name, now, detector) if silent else None
-    is_mass = (silent or not node.is_ready) and is_mass_failure(view, key.name, now, detector)
+    is_mass = not silent and not node.is_ready and is_mass_failure(view, key.name, now, detector)
     updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
     writes: list[Write] = [Update(updated)] if updated != node else []
     pods = [pod for pod in view.pods_on(key.name) if not pod.has_finished]
     evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
+    # This check reads every node, and a silent node is reconciled every second, so it runs only before an eviction.
+    if silent and evicted and is_mass_failure(view, key.name, now, detector):
+        evicted, due_at = _evictions(view, updated, pods, silent, True, now, detector)
     events = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted
     ]
@@ -222,6 +225,8 @@ def _evictions(
     view: View, node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: LeaseDetector
 ) -> tuple[list[Pod], float | None]:
     """Return the pods to evict now, and the seconds until the next eviction."""
+    if not _evicting_taints(node):
+        return [], None
     evicted: list[Pod] = []
     waits: list[float] = []
     for pod in pods:

@@ -6,6 +6,7 @@ The balancer reports nothing, so each phase lasts as long as an ordinary one nee
 from __future__ import annotations
 
 import datetime as dt
+from collections import Counter
 from collections.abc import Iterator
 
 from orchestr8.api.cluster import ingress_settings
@@ -35,10 +36,9 @@ _KEY = Key("Pod", NAMESPACE, "")
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
     writes, deadlines, proxies = [], [], _balanced_proxies(view)
+    staying = Counter(_phase(pod) for node, pod in proxies if not is_stopping(node))
     for node, pod in proxies:
-        others = {_phase(each) for at, each in proxies if each is not pod and not is_stopping(at)} - {
-            BalancerPhase.DOWN
-        }
+        others = set(staying - Counter([] if is_stopping(node) else [_phase(pod)])) - {BalancerPhase.DOWN}
         phase, since = _next_phase(node, pod, others), pod.metadata.annotations.get(_SINCE, "")
         if phase == _phase(pod) and since.isdecimal() and int(since) <= now.wall.timestamp():
             if phase not in _TIMED:

@@ -35,6 +35,7 @@ class MasterLink:
         self.connection: RpcConnection | None = None
         self.reconnect_due = trio.Event()
         self.may_pin_sandboxes = False  # from the last registration
+        self.announces_addresses = False  # such a node skips no heartbeats, so that its addresses fail over quickly
         self._clock = clock
         self._answered_at = -float("inf")  # send time of the last heartbeat acknowledged by a master with quorum
         self._is_current = False  # whether the assignments were received in this session
@@ -47,6 +48,9 @@ class MasterLink:
         """Return whether this node is connected well enough to have received the masters' latest decisions."""
         silent_seconds = self._clock.monotonic_seconds() - self._answered_at
         return self._is_current and silent_seconds <= limits.ANNOUNCER_ALONE_SECONDS
+
+    def set_announcing(self, announces: bool) -> None:
+        self.announces_addresses = announces
 
     def reconnect(self) -> None:
         """Request a new session, because the connection from the host's old address would hang."""

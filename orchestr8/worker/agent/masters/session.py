@@ -39,6 +39,7 @@ _QUEUED_SECONDS = 20.0  # for a heartbeat behind a stream's whole window, at 0.5
 _BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well before they consider this node lost
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
+_PATIENCE_INTERVALS = 2
 
 Deliver = Callable[[node_rpc.AssignmentsMessage], None]
 Registered = Callable[[node_rpc.NodeRegistration], None]
@@ -82,6 +83,19 @@ class Session:
         self._in_touch = trio.Event()  # set while this session's master acknowledges heartbeats
         self._status_scope = trio.CancelScope()
         self._sequence = 0
+        self._allowed_seconds = limits.HEARTBEAT_SECONDS  # the masters' interval between heartbeats
+
+    @property
+    def _interval_seconds(self) -> float:
+        return limits.HEARTBEAT_SECONDS if self._link.announces_addresses else self._allowed_seconds
+
+    @property
+    def _patience_seconds(self) -> float:
+        """Return the time that a large cluster adds to timeouts, and over which its nodes spread their reconnections.
+
+        Otherwise a busy master would lose its sessions, and the new handshakes would keep it too busy to recover.
+        """
+        return _PATIENCE_INTERVALS * (self._interval_seconds - limits.HEARTBEAT_SECONDS)
 
     async def run(self) -> None:
         """Run one session after another until cancelled."""
@@ -102,6 +116,8 @@ class Session:
                 self._failed_masters.add(address)
                 self._book.move_current_last()
             tried += 1
+            if self._patience_seconds and (lived_seconds > _STABLE_SESSION_SECONDS or tried > len(self._book.others)):
+                await trio.sleep(self._random.uniform(0, self._patience_seconds))
             if lived_seconds > _STABLE_SESSION_SECONDS:
                 tried, pause_seconds = 0, _BACKOFF.first_seconds
             elif tried % (len(self._book.others) + 1) == 0:
@@ -129,7 +145,7 @@ class Session:
 
         try:
             async with connect(self._network, address, self._service) as connection:
-                with trio.fail_after(_CALL_SECONDS):
+                with trio.fail_after(_CALL_SECONDS + self._patience_seconds):
                     await self._register(connection)
                 self._context.outbox.resend_all()
                 get_logger().info("master session started", master=address)
@@ -156,6 +172,7 @@ class Session:
         response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
         self._link.may_pin_sandboxes = response.may_pin_sandboxes
+        self._allowed_seconds = response.heartbeat_seconds
         self._on_registered(response)
 
     def _update_addresses(self, response: node_rpc.NodeRegistration | node_rpc.HeartbeatResult) -> None:
@@ -174,14 +191,15 @@ class Session:
     async def _send_heartbeats(self, connection: RpcConnection) -> None:
         while True:
             started_at, due = self._context.clock.monotonic_seconds(), next_tick(limits.HEARTBEAT_SECONDS)
+            announced_seconds = self._interval_seconds
             try:
                 response = await self._send_heartbeat_in_time(connection)
                 self._update_addresses(response)
                 self._link.answered(started_at)
-                if response.apart:
-                    self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
                 self._failed_masters.clear()
                 self._in_touch.set()
+                await self._skip_heartbeats(response, due, announced_seconds)
+                continue
             except NotFound:
                 with trio.fail_after(_CALL_SECONDS):
                     await self._register(connection)
@@ -195,13 +213,25 @@ class Session:
                 await self._check_other_masters()
             await trio.sleep_until(due)
 
+    async def _skip_heartbeats(self, response: node_rpc.HeartbeatResult, first_due: float, seconds: float) -> None:
+        """Wait for the interval that the last heartbeat announced, and then adopt the one in its response."""
+        for period in range(max(1, int(seconds / limits.HEARTBEAT_SECONDS))):
+            if response.apart:  # in every period, or the thread would take the event loop for stalled
+                self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
+            await trio.sleep_until(first_due + period * limits.HEARTBEAT_SECONDS)
+            if self._link.announces_addresses:
+                break
+        self._allowed_seconds = response.interval_seconds
+        self._context.outbox.patience_seconds = self._patience_seconds
+
     async def _send_heartbeat_in_time(self, connection: RpcConnection) -> node_rpc.HeartbeatResult:
         """Raise trio.TooSlowError if the master does not respond, unless a stall or a transfer explains that.
 
         A new session costs a handshake and a report of every pod, which an overloaded host can least afford. It also
         ends every stream, so a volume could never be copied over a link on which heartbeats queue behind its data.
         """
-        deadline, before = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS, connection.tcp_state()
+        deadline = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS + self._patience_seconds
+        before = connection.tcp_state()
         with trio.move_on_at(deadline):
             return await self._send_heartbeat(connection)
         is_transferring = has_transferred(before, connection.tcp_state())
@@ -219,7 +249,7 @@ class Session:
 
     async def _send_heartbeat(self, connection: RpcConnection, *, leaving: bool = False) -> node_rpc.HeartbeatResult:
         self._sequence += 1
-        params = node_rpc.HeartbeatParams(self._context.facts.boot_id, self._sequence, leaving)
+        params = node_rpc.HeartbeatParams(self._context.facts.boot_id, self._sequence, leaving, self._interval_seconds)
         return await node_rpc.NODE_HEARTBEAT.call(connection, params)
 
     async def _check_other_masters(self) -> None:
@@ -253,7 +283,7 @@ class Session:
             self._context.outbox.resend_all()
 
     async def _receive_assignments(self, connection: RpcConnection) -> None:
-        params = node_rpc.AssignmentsParams(self._context.assignments().revision)
+        params = node_rpc.AssignmentsParams(self._context.assignments().revision, reads_packs=True)
         self._link.assignments_are_current(False)
         async with node_rpc.NODE_ASSIGNMENTS.open(connection.stream, params) as stream:
             async for message in stream:

@@ -47,7 +47,7 @@ class NodeServices:
     ``ready`` is set once the host's network is prepared, and ``woken`` whenever an input changes. ``masters()`` returns
     all known masters as ``host:port``. ``in_touch()`` returns whether this node would have learnt by now that another
     node has taken over an address. ``on_handover`` is called when ``handover.finished`` changes. ``on_loaded``
-    receives the assignments whose rules are in the kernel.
+    receives the assignments whose rules are in the kernel, and ``on_announcing`` whether this node announces addresses.
     """
 
     def __init__(
@@ -64,6 +64,7 @@ class NodeServices:
         report_error: Report = lambda message: None,
         on_handover: Callable[[], None] = lambda: None,
         on_loaded: Callable[[Assignments], None] = lambda assignments: None,
+        on_announcing: Callable[[bool], None] = lambda announces: None,
     ) -> None:
         self._settings = settings
         self._host = host
@@ -75,6 +76,7 @@ class NodeServices:
         self._woken = woken
         self._report_error = report_error
         self._on_loaded = on_loaded
+        self._on_announcing = on_announcing
         self._ssh_ports: frozenset[int] = frozenset()
         self._translation = ports.ProxyState(self._local_node())
         self._announces_api = False
@@ -162,6 +164,7 @@ class NodeServices:
         self._translation = ports.translate(assignments.services(), slices, before, host_ports, self._report_error)
         announced = (*ports.announced_addresses(self._translation), *api_addresses)
         self._announces_api = bool(api_addresses)
+        self._on_announcing(bool(announced))
         self._external.update(announced, ports.health_checks(self._translation), api)
         return self._translation.ports
 

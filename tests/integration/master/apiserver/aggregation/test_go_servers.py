@@ -80,7 +80,7 @@ async def read_line(stream: trio.abc.ReceiveStream) -> bytes:
 class ExtensionServer(Server):
     """A kube-apiserver that trusts the front proxy and has a certificate for the Service ``web``."""
 
-    def _run(self, program: str, *arguments: str) -> None:
+    def run(self, program: str, *arguments: str) -> None:
         if program == str(PROGRAM):
             key, directory = ca.new_key(), self._directory / "service"
             subject = certificates.master("web", ["web.default.svc"])
@@ -96,7 +96,7 @@ class ExtensionServer(Server):
                 "--requestheader-group-headers=X-Remote-Group",
                 "--requestheader-extra-headers-prefix=X-Remote-Extra-",
             )
-        super()._run(program, *arguments)
+        super().run(program, *arguments)
 
 
 @pytest.fixture
