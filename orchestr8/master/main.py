@@ -375,6 +375,7 @@ def _api_deps(
         failover,
         reboots,
         context.check_program,
+        settings.network.cluster_cidr,
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

@@ -32,6 +32,9 @@ _log = get_logger()
 # The server sends this byte first. In TLS 1.3 the client completes its handshake before the server has verified the
 # client's certificate. Without this byte, a rejection would look like a connection that was lost during a call.
 _WELCOME = b"8"
+# A listener accepts one connection in each round of the event loop. On a busy master that is so slow that reconnecting
+# nodes would give up while they are still in the kernel's queue.
+_ACCEPTS_AT_ONCE = 8
 
 StreamHandler = Callable[[trio.abc.Stream, RpcPeer], Awaitable[None]]
 
@@ -132,7 +135,8 @@ class TlsNetwork:
         async def accepted(tcp: trio.SocketStream) -> None:
             await self._accept(tcp, handler)
 
-        await trio.serve_listeners(accepted, listeners)
+        copies = [trio.SocketListener(each.socket.dup()) for each in listeners for _ in range(_ACCEPTS_AT_ONCE - 1)]
+        await trio.serve_listeners(accepted, [*listeners, *copies])
 
     async def _accept(self, tcp: trio.SocketStream, handler: StreamHandler) -> None:
         if self._connections >= limits.RPC_CONNECTIONS:

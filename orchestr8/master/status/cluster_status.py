@@ -35,7 +35,7 @@ from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
-from orchestr8.master.status.problems.nodes import stalled_nodes
+from orchestr8.master.status.problems.nodes import scarce_pod_ranges, stalled_nodes
 from orchestr8.master.status.problems.sources import CheckProgram, missing_programs
 from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.status.reboot_check import RebootCheck
@@ -169,6 +169,7 @@ class ClusterStatus:
         failover: FailoverChecks,
         reboot: RebootCheck,
         check_program: CheckProgram,
+        cluster_cidr: str,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -185,6 +186,7 @@ class ClusterStatus:
         self._failover = failover
         self._reboot = reboot
         self._check_program = check_program
+        self._cluster_cidr = cluster_cidr
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
@@ -281,6 +283,7 @@ class ClusterStatus:
             *self._clock_problems,
             *measured.problems,
             *self._stalled_nodes(now),
+            *scarce_pod_ranges(view, self._cluster_cidr),
             *self._failover.problems(view),
             *self._trash.problems(view),
             *self._backup_problems(now),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import timedelta
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 from orchestr8 import limits
 from orchestr8.api.access.certificates import CertificateSigningRequest
@@ -44,6 +44,10 @@ class Events:
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
         """Reconcile all Events at once; ``key`` is constant."""
+        if view.count("Event") > limits.EVENTS_KEPT + _DELETE_BATCH_SIZE:
+            # In a flood, go by the order of writing. Reading every Event's time for each batch would be quadratic.
+            oldest = sorted(view.stored_list("Event"), key=attrgetter("revision"))[:_DELETE_BATCH_SIZE]
+            return Plan(tuple(Remove(each.obj) for each in oldest), wake_at=now.wall)
         events = sorted(((last_seen(each), each) for each in view.stored_list("Event")), key=itemgetter(0))
         if not events:
             return NOTHING
