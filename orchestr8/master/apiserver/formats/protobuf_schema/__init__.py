@@ -1,9 +1,9 @@
 """Protobuf schemas of Kubernetes objects: the number, JSON name and type of each field.
 
-Each module has one table per API group version. An entry consists of the message name, followed by each field's number,
-JSON name and type. A type is ``text``, ``integer``, ``number``, ``flag``, ``bytes``, ``json`` (JSON text),
-``Quantity``, ``IntOrString``, ``Time``, ``MicroTime``, or a message from the same table, the core group or meta/v1. The
-modifiers are:
+Each API group version has a table in this directory, named GROUP_VERSION.txt. An entry consists of the message name,
+followed by each field's number, JSON name and type. A type is ``text``, ``integer``, ``number``, ``flag``, ``bytes``,
+``json`` (JSON text), ``Quantity``, ``IntOrString``, ``Time``, ``MicroTime``, or a message from the same table, the core
+group or meta/v1. The modifiers are:
 
 - ``*type``: a repeated field.
 - ``{type}``: a map with string keys.
@@ -22,9 +22,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import cache
+from pathlib import Path
 from typing import NamedTuple
-
-from orchestr8.master.apiserver.formats.protobuf_schema import core, drivers, groups, workloads
 
 META = "meta.k8s.io/v1"
 CORE = "v1"
@@ -32,8 +31,8 @@ SCALAR_TYPES = frozenset(
     {"text", "integer", "number", "flag", "bytes", "json", "Quantity", "IntOrString", "Time", "MicroTime"}
 )
 
-_MODULES = (core, drivers, groups, workloads)
-VERSIONS = frozenset(version for part in _MODULES for version in part.TABLES)
+_TABLES = {path.stem.replace("_", "/"): path.read_text() for path in Path(__file__).parent.glob("*.txt")}
+VERSIONS = frozenset(_TABLES)
 
 
 class ProtobufField(NamedTuple):
@@ -85,5 +84,5 @@ def message_fields(schema_version: str, name: str) -> Mapping[int, ProtobufField
 @cache
 def message_texts(schema_version: str) -> Mapping[str, str]:
     """Return the table entry of each message in one of VERSIONS."""
-    texts = "".join(part.TABLES.get(schema_version, "") for part in _MODULES)
+    texts = _TABLES.get(schema_version, "")
     return {name: listed for name, _, listed in (entry.partition(":") for entry in re.split(r"\n(?! )", texts)) if name}
