@@ -2,64 +2,18 @@
 
 from __future__ import annotations
 
+from orchestr8.applications.databases.scripts import read_script
+
 # The owner of a database can set these for every session in it. Each use also sets search_path.
 SUPERUSER_OPTIONS = "-c role=none -c local_preload_libraries= -c standard_conforming_strings=on -c client_encoding=UTF8"
 
 # A restore leaves archived segments in /data/replay. This copies them over pg_wal, up to the last commit before the
 # chosen time, so that ordinary crash recovery ends there. It can be repeated after an interruption.
-_REPLAY = r"""dump() { TZ=UTC LC_ALL=C pg_waldump -p . "$@" 2>/tmp/waldump.log; }
-number_of() { echo $((0x$(echo "$1" | cut -c 9-16) * 256 + 0x$(echo "$1" | cut -c 17-24))); }
-bytes_of() { echo $((0x${1%/*} * 4294967296 + 0x${1#*/})); }
-replay() (
-  cd /data/replay
-  pg_waldump -V >/dev/null
-  first=$(ls 0* | head -n 1) last=$(ls 0* | tail -n 1) size=16777216
-  set -- $(dump -r Transaction "$first" "$last" | awk -v until="$(cat until)" -v lsn=none -v end=wal '
-    /^rmgr: Transaction [^,]*,[^,]*,[^,]*,[^,]*, desc: COMMIT/ && match($0, /[0-9]+-[0-9]+-[0-9]+ [0-9:.]+/) {
-      if (substr($0, RSTART, RLENGTH) > until) { end = "time"; exit }
-      match($0, "[0-9A-F]+/[0-9A-F]+, prev"); lsn = substr($0, RSTART, RLENGTH - 6)
-    }
-    END { print lsn, end }')
-  [ $# = 2 ]
-  broken=$(grep -E 'error|fatal' /tmp/waldump.log | grep -Eo '[0-9A-F]+/[0-9A-F]+' | head -n 1)
-  if [ "$2" = wal ] && [ -n "$broken" ] && [ $(($(bytes_of "$broken") / size + 1)) -lt "$(number_of "$last")" ]; then
-    echo "the archived WAL is damaged after $broken: restore the database to an earlier time" >&2
-    exit 1
-  fi
-  [ "$1" != none ] || exit 0
-  next=$(dump -t $((0x${first%????????????????})) -s "$1" -n 2 | sed -n '2s|^[^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p')
-  for file in 0*; do
-    length=$(($(bytes_of "${next:-7FFFFFFF/0}") - $(number_of "$file") * size))
-    if [ $length -ge $size ]; then
-      ln -f "$file" "$PGDATA/pg_wal/$file"
-    elif [ $length -gt 0 ]; then
-      head -c $length "$file" 1<>"$PGDATA/pg_wal/$file"
-      dd if=/dev/null of="$PGDATA/pg_wal/$file" bs=$size seek=1 2>/dev/null
-    fi
-  done
-)
-if [ -e /data/replay/until ]; then
-  replay
-  sync -f /data
-  rm /data/replay/until
-  sync /data/replay
-fi
-rm -rf /data/replay
-chmod 700 "$PGDATA"
-rm -f "$PGDATA/postmaster.pid"
-"""
+_REPLAY = read_script("replay_wal.sh")
 
 # PostgreSQL keeps its WAL for as long as this command fails, so it drops a segment instead, and the node notices the
 # gap. The spool takes at most 4 GiB or half of the free space, and is given up if less than 64 MiB are free.
-_SPOOL = r"""[ -e /data/wal/position ] || exit 0
-free=$(df -Pm /data | awk 'NR == 2 { print $4 }') used=$(($(ls /data/wal | grep -c '^0') * 16))
-if [ "$free" -lt 64 ]; then
-  rm -f /data/wal/0*
-elif [ $used -lt "$free" ] && [ $used -lt 4096 ]; then
-  cp -p "$1" /data/wal/new && sync /data/wal/new && mv /data/wal/new "/data/wal/$2" || rm -f /data/wal/new
-fi
-exit 0
-"""
+_SPOOL = read_script("spool_wal.sh")
 
 # An administrator's own archiving takes precedence. A run that a crash or snapshot has cut off ends at its last write.
 _BEGIN_RUN = rf"""begin_run() {{
