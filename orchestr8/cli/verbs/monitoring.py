@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import click
+import msgspec
 
 from orchestr8.cli.display import output
-from orchestr8.cli.monitoring import alerts, grafana
+from orchestr8.cli.monitoring import grafana
+
+_RULES_FILE = Path(__file__).parents[1] / "monitoring" / "alerts.yaml"
 
 
 @click.group(
@@ -22,7 +27,7 @@ def monitoring() -> None:
 @monitoring.command()
 def rules() -> None:
     """Print the alert rules as a Prometheus rule file."""
-    output.show_yaml(alerts.RULES)
+    output.show_yaml(msgspec.yaml.decode(_RULES_FILE.read_text()))
 
 
 @monitoring.command("grafana")

@@ -1,4 +1,4 @@
-"""Find the commands that messages advise, in Python and in the dashboard, and check them against the real parser.
+"""Find the commands that messages advise, in Python, YAML and the dashboard, and check them against the real parser.
 
 A value that is known only at run time appears as «its expression».
 """
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import click
+import yaml
 
 from orchestr8.cli.main import VERBS, main
 from orchestr8.cli.options import normalize_arguments, refuse_repeated_options
@@ -27,7 +28,7 @@ _SENTENCE = re.compile(r"(?:is|was|does|on|turns) ")  # orchestr8 is its subject
 _ADVISES = re.compile(r"(?i)(?:\b(?:run|with|use|see|try|then|or)|[:;]) `(?:sudo )?$|(?:^|\()`$")
 # By convention, values with these names are `-n NAMESPACE`, or end with it.
 _SCOPE = re.compile(r" ?«(?:where|scope|scopeOption\([^»]*|[^»]*(?:-n |scopeOption)[^»]*)»")
-_WITH_SCOPE = re.compile(r"«[^»]*(?:argument|named\(|\.typed|subject\.words|_POD)")
+_WITH_SCOPE = re.compile(r"«[^»]*(?:argument|named\(|\.typed|subject\.words)")
 _NAMESPACED = re.compile(
     r"(?:annotate|attach|cp|database|debug|delete|deploy|describe|edit|exec|expose|get|history|label|logs|patch|revert"
     r"|port-forward|rollback|rollout|run|scale|set|source|timeline|wait|why|volume(?! class| purge| list$| list )"
@@ -86,6 +87,12 @@ def script_messages(source: str) -> Iterator[Message]:
         if "orchestr8 " in (text := found[1] or found[2] or ""):
             text = re.sub(_JS_VALUE, r"«\1»", text).replace('\\"', '"')
             yield Message(source.count("\n", 0, found.start()) + 1, text)
+
+
+def yaml_messages(source: str) -> Iterator[Message]:
+    for token in yaml.scan(source):
+        if isinstance(token, yaml.ScalarToken):
+            yield Message(token.start_mark.line + 1, token.value)
 
 
 def check_message(message: Message) -> Iterator[tuple[str, str]]:

@@ -5,7 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests import ROOT
-from tests.support.cli.advised_commands import MAY_ADVISE, check_message, python_messages, script_messages
+from tests.support.cli.advised_commands import (
+    MAY_ADVISE,
+    check_message,
+    python_messages,
+    script_messages,
+    yaml_messages,
+)
 
 PACKAGE = ROOT / "orchestr8"
 # (file, first word)
@@ -26,7 +32,7 @@ EXCEPTIONS = {
 
 def test_every_advised_command_can_be_pasted() -> None:
     checked, faults = 0, []
-    for pattern, read in (("*.py", python_messages), ("*.js", script_messages)):
+    for pattern, read in (("*.py", python_messages), ("*.js", script_messages), ("*.yaml", yaml_messages)):
         for path in PACKAGE.rglob(pattern):
             file, source = str(path.relative_to(PACKAGE)), path.read_text()
             for message in read(source) if MAY_ADVISE.search(source) else ():
