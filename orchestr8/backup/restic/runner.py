@@ -11,9 +11,7 @@ import datetime as dt
 import errno
 import functools
 import os
-import secrets
 import socket
-import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -34,17 +32,14 @@ from orchestr8.backup.restic.output import (
 )
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
-from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
-from orchestr8.backup.restic.survey import VolumeSurvey
+from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, backup_arguments, save_backup, save_note
+from orchestr8.backup.restic.snapshots import Snapshot, complete_backups, expired_snapshots
 from orchestr8.util.async_programs import open_confined_view
-from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
 
 T = TypeVar("T")
-OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
 
 _QUICK_SECONDS = 300.0
-_STALLED_SECONDS = 1_800.0  # long enough to upload the pending packs over a slow link
 _FORGET_MAX = 2_000  # keeps the command line short; the next prune forgets the rest
 _LOCKS_MAX = 32
 _LOCK_LIFETIME = dt.timedelta(minutes=30)
@@ -94,6 +89,7 @@ class Restic:
     """One repository. Create it with ``open_restic``."""
 
     def __init__(self, invocation: Invocation) -> None:
+        self._invocation = invocation
         self._run = functools.partial(run_restic, invocation)
         self.private_directory = Path(invocation.environment["TMPDIR"])
 
@@ -123,14 +119,20 @@ class Restic:
         flags += [f"{tags.BASE}={base.run}:{base.position}"] if base else []
         with _os_failures():
             async with contextlib.nullcontext(directory) if is_trusted else open_confined_view(directory) as files:
-                attempt = functools.partial(self._back_up_once, directory, files, volume_uid, flags, on_progress)
+
+                async def attempt() -> BackupRecord:
+                    earlier = complete_backups(await self.list_snapshots())
+                    return await save_backup(
+                        self._invocation, earlier, directory, files, volume_uid, flags, on_progress
+                    )
+
                 return await self._creating_repository(attempt)
 
     async def save_snapshot(self, directory: Path, time: dt.datetime, label: str) -> str:
         """Save our own files in one run of restic, without a receipt, and return the snapshot's ID."""
         ids: list[str] = []
-        arguments = [*_backup_arguments(tags.FILES_HOST, time, [label]), "--force", "--quiet", "."]
-        run = functools.partial(self._run, arguments, directory=directory, timeout_seconds=_STALLED_SECONDS)
+        arguments = [*backup_arguments(tags.FILES_HOST, time, [label]), "--force", "--quiet", "."]
+        run = functools.partial(self._run, arguments, directory=directory, timeout_seconds=STALLED_SECONDS)
         await self._creating_repository(lambda: run(on_line=lambda line: ids.append(parse_message(line).snapshot_id)))
         if not any(ids):
             raise ResticFailed("restic backup saved no snapshot")
@@ -211,7 +213,7 @@ class Restic:
         is_sound = is_relevant and not report.corrupt and not report.unchecked
         labels = [tags.SOUND] if is_sound else tags.files_tags(tags.CORRUPT, report.corrupt)
         if not set(labels) <= set(backup.tags):
-            await self._past_stale_locks(functools.partial(self._save_note, backup, labels))
+            await self._past_stale_locks(functools.partial(save_note, self._invocation, backup, labels))
 
     async def prune(self, volume_uid: str, keep: Retention) -> list[BackupRecord]:
         """Forget and return the expired backups of one volume, and free their space and that of interrupted runs."""
@@ -236,103 +238,6 @@ class Restic:
     async def check(self, *, read_data: bool = False, with_cache: bool = False) -> None:
         """Check that the repository's index and packs hold everything that its snapshots refer to."""
         await self._run(["check", "--no-lock", *["--read-data"] * read_data, *["--with-cache"] * with_cache])
-
-    async def _back_up_once(
-        self,
-        directory: Path,
-        source: ConfinedView | Path,
-        volume_uid: str,
-        flags: Sequence[str],
-        on_progress: OnProgress,
-    ) -> BackupRecord:
-        earlier, now = complete_backups(await self.list_snapshots()), dt.datetime.now(dt.UTC)
-        root = await trio.Path(directory).stat()
-        shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
-        labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
-        if order := order_after(now, (each.order for each in earlier)):
-            labels.append(f"{tags.ORDER}={order.isoformat()}")
-        is_live_copy, changed = tags.LIVE_COPY in flags, FileNotes()
-        path = source.path if isinstance(source, ConfinedView) else str(source)
-        survey = await trio.to_thread.run_sync(
-            VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
-        )
-        labels += _survey_labels(survey)
-        if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
-            source, labels = self.private_directory / tags.EMPTY, [*labels, tags.EMPTY]
-            source.mkdir(exist_ok=True)
-            (source / ".orchestr8-empty-volume").touch()
-        snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
-        failures: list[ResticFailed | OSError] = []
-        # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
-        stalled, progress = trio.move_on_after(_STALLED_SECONDS), (0, 0)
-
-        def on_line(line: bytes) -> None:
-            nonlocal snapshot_id, size_bytes, progress
-            message = parse_message(line)
-            if message.message_type == "summary":
-                snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
-            elif message.message_type == "status":
-                on_progress(message.bytes_done, message.total_bytes)
-                if progress != (message.files_done, message.bytes_done):
-                    progress = (message.files_done, message.bytes_done)
-                    stalled.deadline = trio.current_time() + _STALLED_SECONDS
-
-        async def save_files() -> None:
-            nonlocal changed
-            # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
-            arguments = [*_backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
-            with stalled:
-                await self._run(arguments, on_line=on_line, directory=source, is_live_copy=is_live_copy)
-            if stalled.cancelled_caught:
-                raise ResticFailed(
-                    f"restic backup made no progress for {_STALLED_SECONDS / 60:g} minutes: check that the volume's "
-                    "files can be read, and that the backup target is up"
-                )
-            if not snapshot_id:
-                raise ResticFailed("restic backup saved no snapshot: try again")
-            # restic skips deleted files silently, even if the whole volume was deleted.
-            if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
-                raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
-            if is_live_copy and (
-                changed := await trio.to_thread.run_sync(survey.changed_files, abandon_on_cancel=True)
-            ):
-                saved = Snapshot(id=snapshot_id, time=now, tags=tuple(shared))
-                await self._save_note(saved, tags.files_tags(tags.CHANGED, changed))
-            is_complete.set()
-
-        async def confirmation() -> bytes:
-            await is_complete.wait()
-            return f"{snapshot_id}\n".encode()
-
-        async def save_receipt() -> None:
-            # It starts at once, so that both key derivations overlap. Its earlier time keeps it from being `latest`.
-            arguments = _backup_arguments(tags.RECEIPT_HOST, now - dt.timedelta(milliseconds=1), shared)
-            await self._run([*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation)
-
-        async def run_step(step: Callable[[], Awaitable[None]]) -> None:
-            try:
-                await step()
-            except (ResticFailed, OSError) as error:
-                failures.append(error)
-                nursery.cancel_scope.cancel()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(run_step, save_files)
-            nursery.start_soon(run_step, save_receipt)
-        if failures:
-            raise failures[0]
-        record = Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
-        return msgspec.structs.replace(record, changed=changed, left_out=survey.left_out)
-
-    async def _save_note(self, backup: Snapshot, labels: Sequence[str]) -> None:
-        async def content() -> bytes:
-            await trio.lowlevel.checkpoint()
-            return f"{backup.id}\n".encode()
-
-        shared = [f"{name}={backup.tag(name)}" for name in (tags.RUN, tags.VOLUME)]
-        time = backup.time.astimezone(dt.UTC) - dt.timedelta(milliseconds=1)
-        arguments = _backup_arguments(tags.NOTE_HOST, time, [*shared, *labels])
-        await self._run([*arguments, "--force", "--stdin", "--stdin-filename", "note"], read_input=content)
 
     async def _compare_files(self, restore_arguments: Sequence[str], view: ConfinedView) -> None:
         """Raise unless a second restore would find the contents of every file already in place."""
@@ -417,20 +322,11 @@ async def _past_prune(attempt: Callable[[], Awaitable[T]]) -> T:
         return await attempt()
 
 
-def _survey_labels(survey: VolumeSurvey) -> list[str]:
-    optional = {tags.ATTRIBUTES: survey.has_attributes, f"{tags.HOLES}={survey.hole_bytes}": survey.hole_bytes}
-    return [*tags.files_tags(tags.LEFT_OUT, survey.left_out), *(label for label, value in optional.items() if value)]
-
-
 def _choose(backups: Sequence[Snapshot], backup_id: str) -> Snapshot:
     found = [each for each in backups if backup_id in (each.id, each.id[: tags.SHORT_ID_CHARS])]
     if len(found) != 1:
         raise ResticFailed(f"the repository has no complete backup {backup_id!r}: list the backups and choose one")
     return found[0]
-
-
-def _backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
-    return ["backup", "--host", host, "--time", f"{time:%F %T.%f}", *(f"--tag={each}" for each in labels)]
 
 
 def _set_permissions(directory: Path, uid: int, gid: int, mode: int) -> None:
@@ -445,8 +341,3 @@ def _supports_attributes(directory: Path) -> bool:
     except OSError as error:
         return error.errno != errno.ENOTSUP
     return True
-
-
-def _is_empty(directory: Path) -> bool:
-    with os.scandir(directory) as entries:
-        return next(entries, None) is None

@@ -13,7 +13,8 @@ import trio
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import BackupRecord, TrialReport
 from orchestr8.backup.restic.output import ResticFailed
-from orchestr8.backup.restic.runner import OnProgress, Restic
+from orchestr8.backup.restic.runner import Restic
+from orchestr8.backup.restic.saving import OnProgress
 from orchestr8.backup.sqlite.databases import DatabaseCollection
 
 _FREE_FRACTION_MIN = 0.1  # below this, the node would evict pods and empty its trash

@@ -31,7 +31,8 @@ from orchestr8.backup.restic.messages import (
 )
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
-from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
+from orchestr8.backup.restic.runner import Restic, open_restic
+from orchestr8.backup.restic.saving import OnProgress
 from orchestr8.backup.restic.trial import try_restore
 from orchestr8.backup.wal.archive import list_uploads
 from orchestr8.errors import BadRequest

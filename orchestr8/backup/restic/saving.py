@@ -1,0 +1,146 @@
+"""Saves the snapshots that make up one backup: its files, its receipt and its notes. See snapshots.py."""
+
+from __future__ import annotations
+
+import datetime as dt
+import os
+import secrets
+import stat
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+import msgspec
+import trio
+
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic import snapshots as tags
+from orchestr8.backup.restic.messages import BackupRecord
+from orchestr8.backup.restic.output import (
+    ResticFailed,
+    parse_message,
+)
+from orchestr8.backup.restic.process import run_restic
+from orchestr8.backup.restic.program import Invocation
+from orchestr8.backup.restic.snapshots import Snapshot, Summary
+from orchestr8.backup.restic.survey import VolumeSurvey
+from orchestr8.util.clock import order_after
+from orchestr8.util.confinement import ConfinedView
+
+OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
+
+STALLED_SECONDS = 1_800.0  # long enough to upload the pending packs over a slow link
+
+
+async def save_backup(
+    invocation: Invocation,
+    earlier: Sequence[Snapshot],
+    directory: Path,
+    source: ConfinedView | Path,
+    volume_uid: str,
+    flags: Sequence[str],
+    on_progress: OnProgress,
+) -> BackupRecord:
+    """Make one attempt. ``source`` is where restic reads ``directory``, and ``earlier`` are the complete backups."""
+    now = dt.datetime.now(dt.UTC)
+    root = await trio.Path(directory).stat()
+    shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
+    labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
+    if order := order_after(now, (each.order for each in earlier)):
+        labels.append(f"{tags.ORDER}={order.isoformat()}")
+    is_live_copy, changed = tags.LIVE_COPY in flags, FileNotes()
+    path = source.path if isinstance(source, ConfinedView) else str(source)
+    survey = await trio.to_thread.run_sync(
+        VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
+    )
+    labels += _survey_labels(survey)
+    if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
+        source, labels = Path(invocation.environment["TMPDIR"], tags.EMPTY), [*labels, tags.EMPTY]
+        source.mkdir(exist_ok=True)
+        (source / ".orchestr8-empty-volume").touch()
+    snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
+    failures: list[ResticFailed | OSError] = []
+    # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
+    stalled, progress = trio.move_on_after(STALLED_SECONDS), (0, 0)
+
+    def on_line(line: bytes) -> None:
+        nonlocal snapshot_id, size_bytes, progress
+        message = parse_message(line)
+        if message.message_type == "summary":
+            snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
+        elif message.message_type == "status":
+            on_progress(message.bytes_done, message.total_bytes)
+            if progress != (message.files_done, message.bytes_done):
+                progress = (message.files_done, message.bytes_done)
+                stalled.deadline = trio.current_time() + STALLED_SECONDS
+
+    async def save_files() -> None:
+        nonlocal changed
+        # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
+        arguments = [*backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
+        with stalled:
+            await run_restic(invocation, arguments, on_line=on_line, directory=source, is_live_copy=is_live_copy)
+        if stalled.cancelled_caught:
+            raise ResticFailed(
+                f"restic backup made no progress for {STALLED_SECONDS / 60:g} minutes: check that the volume's "
+                "files can be read, and that the backup target is up"
+            )
+        if not snapshot_id:
+            raise ResticFailed("restic backup saved no snapshot: try again")
+        # restic skips deleted files silently, even if the whole volume was deleted.
+        if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
+            raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
+        if is_live_copy and (changed := await trio.to_thread.run_sync(survey.changed_files, abandon_on_cancel=True)):
+            saved = Snapshot(id=snapshot_id, time=now, tags=tuple(shared))
+            await save_note(invocation, saved, tags.files_tags(tags.CHANGED, changed))
+        is_complete.set()
+
+    async def confirmation() -> bytes:
+        await is_complete.wait()
+        return f"{snapshot_id}\n".encode()
+
+    async def save_receipt() -> None:
+        # It starts at once, so that both key derivations overlap. Its earlier time keeps it from being `latest`.
+        arguments = backup_arguments(tags.RECEIPT_HOST, now - dt.timedelta(milliseconds=1), shared)
+        await run_restic(
+            invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation
+        )
+
+    async def run_step(step: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await step()
+        except (ResticFailed, OSError) as error:
+            failures.append(error)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_step, save_files)
+        nursery.start_soon(run_step, save_receipt)
+    if failures:
+        raise failures[0]
+    record = Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
+    return msgspec.structs.replace(record, changed=changed, left_out=survey.left_out)
+
+
+async def save_note(invocation: Invocation, backup: Snapshot, labels: Sequence[str]) -> None:
+    async def content() -> bytes:
+        await trio.lowlevel.checkpoint()
+        return f"{backup.id}\n".encode()
+
+    shared = [f"{name}={backup.tag(name)}" for name in (tags.RUN, tags.VOLUME)]
+    time = backup.time.astimezone(dt.UTC) - dt.timedelta(milliseconds=1)
+    arguments = backup_arguments(tags.NOTE_HOST, time, [*shared, *labels])
+    await run_restic(invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "note"], read_input=content)
+
+
+def backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
+    return ["backup", "--host", host, "--time", f"{time:%F %T.%f}", *(f"--tag={each}" for each in labels)]
+
+
+def _survey_labels(survey: VolumeSurvey) -> list[str]:
+    optional = {tags.ATTRIBUTES: survey.has_attributes, f"{tags.HOLES}={survey.hole_bytes}": survey.hole_bytes}
+    return [*tags.files_tags(tags.LEFT_OUT, survey.left_out), *(label for label, value in optional.items() if value)]
+
+
+def _is_empty(directory: Path) -> bool:
+    with os.scandir(directory) as entries:
+        return next(entries, None) is None
