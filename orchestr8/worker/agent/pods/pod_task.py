@@ -1,4 +1,4 @@
-"""The task of one pod: tracks its observed state, executes the decisions of sync.py and publishes its status.
+"""The task of one pod: tracks its observed state and executes the decisions of sync.py.
 
 There is no update queue: the newest desired pod replaces the previous one, and a change only wakes the task. Only this
 task modifies its ``ObservedPod``. Each step returns a change to apply, so steps can run concurrently.
@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 import trio
 
-from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Probe
 from orchestr8.error_boundary import ErrorBoundary, RetryBackoff, raising
 from orchestr8.util.wakeup import Wakeup
@@ -25,7 +24,7 @@ from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
 from orchestr8.worker.agent.pods.probes import STARTING, ContainerProbes, ProbeErrored, run_handler
-from orchestr8.worker.agent.pods.status import new_backoffs, pod_status, with_foreign_conditions
+from orchestr8.worker.agent.pods.status_publisher import PodStatusPublisher
 from orchestr8.worker.agent.pods.stop_delay import StopDelay
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
@@ -59,11 +58,10 @@ class PodTask:
         self._on_stopped = on_stopped
         self._context = context
         self._node = node
-        self._remember = remember
         self._executor = StepExecutor(context, node, self.name.uid, self._show_pull_progress)
         self._desired = decision.DesiredPod(pod=pod)
         self._observed = ObservedPod(interrupted=interrupted)
-        self._status: PodStatus = pod.status
+        self._publisher = PodStatusPublisher(context, node, pod, sandbox, self._executor.record_event, remember)
         self._allocated = allocation.initial_allocation(pod)
         self._busy: dict[str, decision.PodStep] = {}
         self._scopes: dict[str, trio.CancelScope] = {}
@@ -72,12 +70,8 @@ class PodTask:
         self._woken = Wakeup()
         self._backoff = RetryBackoff()  # after unexpected errors
         self._changed_at = -math.inf
-        # None once its start is timed
-        self._admitted_at = context.clock.monotonic_seconds() if sandbox is None else None
         self._stop_delay = StopDelay(self.name.uid, lambda: context.assignments().slices(), self._wait_until_unused)
         if sandbox is not None:
-            since = pod.status.start_time or sandbox.created_at.replace(microsecond=0)
-            self._status = msgspec.structs.replace(pod.status, start_time=since)
             now, ips = context.clock.monotonic_seconds(), self._sandbox_ips(sandbox)
             self._observed = ObservedPod(ips=ips, interrupted=interrupted).with_sandbox(sandbox, now)
         self.update(pod)
@@ -95,7 +89,7 @@ class PodTask:
     @property
     def status(self) -> PodStatus:
         """Return the last published status."""
-        return self._status
+        return self._publisher.status
 
     @property
     def observed(self) -> ObservedPod:
@@ -124,7 +118,7 @@ class PodTask:
         if (pod.metadata.labels, pod.metadata.annotations) != (before.labels, before.annotations):
             self._observed = self._observed.with_configuration(follows=follows_pod_fields(pod))
         is_static = self.name.uid in self._context.assignments().static  # its mirror pod cannot stop it
-        if pod.has_finished and not self._status.has_finished and not is_static:
+        if pod.has_finished and not self.status.has_finished and not is_static:
             self._accept_final_phase(pod)
         if pod.metadata.deletion_timestamp is not None:
             now, grace_seconds = self._context.clock.monotonic_seconds(), sync.grace_seconds(pod)
@@ -132,14 +126,14 @@ class PodTask:
             self._stop_within(grace_seconds)
         elif self.is_abandoned:
             self._context.outbox.forget(self.name)
-        elif self._status is not pod.status and pod.status != self._status:
+        elif self.status is not pod.status and pod.status != self.status:
             self._context.outbox.resend(self.name)
         self._woken.set()
 
     def recover_lost_containers(self) -> None:
         """Account for containers that were removed while the agent was stopped. Call this before ``run``."""
         clock = self._context.clock
-        self._observed = lost_containers.recover(self._observed, self._status, clock.now(), clock.monotonic_seconds())
+        self._observed = lost_containers.recover(self._observed, self.status, clock.now(), clock.monotonic_seconds())
 
     def _accept_final_phase(self, pod: Pod) -> None:
         """Stop a pod that another writer has marked as finished. Its controller and the scheduler count it as gone."""
@@ -182,7 +176,7 @@ class PodTask:
 
     @property
     def holds_resources(self) -> bool:
-        return not self._status.has_finished
+        return not self.status.has_finished
 
     @property
     def wants_resize(self) -> bool:
@@ -194,7 +188,7 @@ class PodTask:
 
     def fail(self, reason: str, message: str, grace_seconds: float) -> None:
         """Terminate the pod permanently: it becomes Failed with this reason and is not restarted."""
-        if self._observed.ending is None and not self._status.has_finished:
+        if self._observed.ending is None and not self.status.has_finished:
             ends_at = self._context.clock.monotonic_seconds() + grace_seconds
             ending = PodEnding(reason=reason, message=message, deadline=ends_at)
             self._observed = msgspec.structs.replace(self._observed, ending=ending)
@@ -251,7 +245,7 @@ class PodTask:
     async def run(self) -> None:
         """Reconcile the pod until nothing of it is left."""
         async with trio.open_nursery() as nursery:
-            self.probes.follow({}, self._status, nursery)  # after a restart, the earlier probes have ended
+            self.probes.follow({}, self.status, nursery)  # after a restart, the earlier probes have ended
             while not self._observed.removed:
                 with self._backoff.attempt(None, "a pod's reconcile", self.report_error, pod=self.name) as boundary:
                     wake_at = self._advance(nursery)
@@ -266,7 +260,7 @@ class PodTask:
 
     def _advance(self, nursery: trio.Nursery) -> float:
         now = self._context.clock.monotonic_seconds()
-        desired = self._with_own_status()
+        desired = msgspec.structs.replace(self._desired, pod=self._publisher.with_own_status(self.allocated_pod))
         left_seconds = termination.active_seconds_left(desired.pod, self._context.clock.now())
         if left_seconds <= 0:
             self.fail(termination.DEADLINE_REASON, termination.DEADLINE_MESSAGE, sync.spec_grace_seconds(desired.pod))
@@ -287,11 +281,11 @@ class PodTask:
             nursery.start_soon(self._run_step, step)
         while self._containers_to_inspect:
             nursery.start_soon(self._inspect_container, self._containers_to_inspect.pop())
-        self.probes.follow(sync.containers_to_probe(self.pod, self._observed, self._busy), self._status, nursery)
-        self._publish(now)
-        will_not_run = self._status.has_finished or self._observed.halting is not None
+        self.probes.follow(sync.containers_to_probe(self.pod, self._observed, self._busy), self.status, nursery)
+        self._publisher.publish(self.allocated_pod, self._observed, now, is_abandoned=self.is_abandoned)
+        will_not_run = self.status.has_finished or self._observed.halting is not None
         if will_not_run and not self._busy and not self._observed.running():
-            self._node.plugins.release(self.name.uid, only_volumes=not self._status.has_finished)
+            self._node.plugins.release(self.name.uid, only_volumes=not self.status.has_finished)
         if serves_until > now:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
@@ -366,41 +360,6 @@ class PodTask:
         if before is None or deadline < before:
             self._desired = msgspec.structs.replace(self._desired, stop_deadline=deadline)
             self._woken.set()
-
-    # -- status -----------------------------------------------------------------------------------------------
-
-    def _with_own_status(self) -> decision.DesiredPod:
-        """Return the desired pod with our last published status instead of the master's possibly stale copy.
-
-        Conditions that other writers own are taken from the master's copy.
-        """
-        status = with_foreign_conditions(self._status, self.pod.status)
-        pod = allocation.with_allocation(msgspec.structs.replace(self.pod, status=status), self._allocated)
-        return msgspec.structs.replace(self._desired, pod=pod)
-
-    def _publish(self, now_seconds: float) -> None:
-        status = pod_status(
-            self._with_own_status().pod,
-            self._observed,
-            node_ips=self._node.node_ips(),
-            now=self._context.clock.now(),
-            now_seconds=now_seconds,
-        )
-        before, self._status = self._status, status
-        if self._admitted_at is not None and before.phase != status.phase == "Running":
-            self._context.timings.pod_starts.observe(now_seconds - self._admitted_at)
-            self._admitted_at = None
-        if status.has_finished:
-            self._node.devices.release(self.name.uid)
-        if self.is_abandoned:
-            return
-        for container, type_, message in new_backoffs(self.pod, before, status, self._observed.problems):
-            self._executor.record_event(self.pod, type_, "BackOff", message, container)
-        if status.has_finished and not before.has_finished:
-            self._remember(self.name, status)
-        urgent = status.phase != before.phase or status.is_ready != before.is_ready
-        deleted = self.pod.metadata.deletion_timestamp is not None
-        self._context.outbox.pod_status(self.name, codec.encode(status), deleted=deleted, urgent=urgent)
 
     # -- probes and pull progress -----------------------------------------------------------------------------
 

@@ -25,7 +25,7 @@ from orchestr8.worker.agent.images.prefetch import ImagePrefetcher
 from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.usage import UsageReporter
-from orchestr8.worker.agent.pods import allocation, pod_task, sync
+from orchestr8.worker.agent.pods import allocation, pod_task, status_publisher, sync
 from orchestr8.worker.agent.pods.container_steps import ContainerSteps
 from orchestr8.worker.agent.pods.create_step import CreateStep
 from orchestr8.worker.agent.pods.executor import PodSteps
@@ -49,7 +49,7 @@ def reports(w):
     [
         (allocation, "initial_allocation", "the admission of a pod"),
         (sync, "decide", "a pod's reconcile"),
-        (pod_task, "pod_status", "a pod's reconcile"),
+        (status_publisher, "pod_status", "a pod's reconcile"),
         (PodVolumes, "prepare", "the pod step PrepareFiles"),
         (PodSteps, "prepare_sandbox", "the pod step PrepareSandbox"),
         (PodSteps, "attach", "the pod step AttachNetwork"),
