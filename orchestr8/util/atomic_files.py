@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from orchestr8.util.descriptors import closing_fd
+
 
 @contextlib.contextmanager
 def replacing(path: Path, mode: int, *, is_durable: bool = True) -> Iterator[BinaryIO]:
@@ -57,7 +59,7 @@ def sync_entry(path: Path) -> None:
 
 def sync_directory(directory: Path) -> None:
     """Make a directory's new, renamed and removed entries survive a power loss."""
-    with _opened(directory) as descriptor:
+    with closing_fd(os.open(directory, os.O_RDONLY | os.O_DIRECTORY)) as descriptor:
         os.fsync(descriptor)
 
 
@@ -65,14 +67,5 @@ def sync_file_system(directory: Path) -> None:
     """Flush the whole file system that contains a directory, which is faster than thousands of fsyncs."""
     from orchestr8.util.syscalls import checked, libc  # most commands never need ctypes
 
-    with _opened(directory) as descriptor:
+    with closing_fd(os.open(directory, os.O_RDONLY | os.O_DIRECTORY)) as descriptor:
         checked(libc.syncfs(descriptor), str(directory))
-
-
-@contextlib.contextmanager
-def _opened(directory: Path) -> Iterator[int]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)

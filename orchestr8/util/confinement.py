@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple, Self
 
 from orchestr8.util import syscalls
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.file_systems import mount_id
 
 VIEW_ROOT = "/proc/self/cwd"  # the directory, as a program that runs in a ConfinedView names it
@@ -117,23 +118,18 @@ class ConfinedDirectory:
     def create_file(self, path: str, mode: int) -> None:
         """Create an empty file in an existing directory. Raises FileExistsError for a symlink too."""
         parent_path, _, name = path.rpartition("/")
-        parent = self.open(parent_path or ".")
-        try:
+        with closing_fd(self.open(parent_path or ".")) as parent:
             os.close(os.open(name, os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC, mode, dir_fd=parent))
-        finally:
-            os.close(parent)
 
 
 def open_regular_file(directory: Path, path: str) -> BinaryIO:
     """Open a file below a trusted directory. Raises OSError for a pipe, a device or a path that leads outside."""
     with ConfinedDirectory(directory) as confined:
         handle = confined.open(path)
-    try:
+    with closing_fd(handle):
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             raise OSError(errno.EINVAL, "not a regular file", path)
         return os.fdopen(os.open(f"/proc/self/fd/{handle}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), "rb")
-    finally:
-        os.close(handle)
 
 
 def read_regular_file(directory: Path, path: str, max_bytes: int) -> bytes:

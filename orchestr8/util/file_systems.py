@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from orchestr8.util.descriptors import closing_fd
+
 # On these, a block that fallocate(2) has allocated can be overwritten even if the disk is full. btrfs needs NOCOW for
 # that, and an overlay passes the call on. ZFS and bcachefs copy on write, and a file server promises nothing.
 RESERVING_TYPES = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "tmpfs", "overlay"})
@@ -17,11 +19,8 @@ def mount_id(descriptor: int) -> int:
 
 def file_system_type(path: Path) -> str:
     """Return a type such as ``ext4``, or "" if the mount table does not list the path's mount. Raises OSError."""
-    descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_PATH | os.O_CLOEXEC)) as descriptor:
         prefix = b"%d " % mount_id(descriptor)
-    finally:
-        os.close(descriptor)
     lines = (line for line in Path("/proc/self/mountinfo").read_bytes().split(b"\n") if line.startswith(prefix))
     return os.fsdecode(next(lines, b"").partition(b" - ")[2].partition(b" ")[0])
 

@@ -7,7 +7,6 @@ directory holds ``pid``, locked by the running worker, and the marker ``shutdown
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,6 +18,7 @@ from orchestr8.config import SYSTEMD_DIR
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.util.async_programs import run_program
+from orchestr8.util.descriptors import try_lock
 
 _PID, _MARK = "pid", "shutdown"
 SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping everything else
@@ -30,7 +30,7 @@ def worker_lock(run_dir: Path) -> Iterator[None]:
     run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(run_dir / _PID, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
-        if not _lock(descriptor):
+        if not try_lock(descriptor):
             raise ConfigError(f"a worker is already running in {run_dir}: run systemctl stop orchestr8-worker first")
         os.truncate(descriptor, 0)
         os.write(descriptor, f"{os.getpid()}\n".encode())
@@ -47,7 +47,7 @@ def running_pid(run_dir: Path) -> int:
     except FileNotFoundError:
         return 0
     try:
-        return 0 if _lock(descriptor) else int(os.read(descriptor, 32) or b"0")
+        return 0 if try_lock(descriptor) else int(os.read(descriptor, 32) or b"0")
     finally:
         os.close(descriptor)
 
@@ -69,11 +69,3 @@ async def is_host_shutting_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> b
         get_logger().warning("cannot query systemd for a host shutdown; leaving pods running", why=str(error))
         return False
     return done.text.strip() == "stopping"
-
-
-def _lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

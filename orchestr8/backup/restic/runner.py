@@ -36,6 +36,7 @@ from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, backup_a
 from orchestr8.backup.restic.snapshots import Snapshot, complete_backups, expired_snapshots
 from orchestr8.util.async_programs import open_confined_view
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
+from orchestr8.util.descriptors import closing_fd
 
 T = TypeVar("T")
 
@@ -192,11 +193,8 @@ class Restic:
         """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
         snapshot = await self._find(backup_id)
         with _os_failures():
-            output_fd = os.open(destination, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-            try:
+            with closing_fd(os.open(destination, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)) as output_fd:
                 await self._run(["dump", "--no-lock", snapshot.id, f"/{name}"], output_fd=output_fd)
-            finally:
-                os.close(output_fd)
 
     async def dump_archive(self, backup_id: str, output_fd: int) -> None:
         """Write a backup's files to a descriptor as a tar archive, which also checks every hash."""

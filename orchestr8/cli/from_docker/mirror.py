@@ -8,7 +8,6 @@ Every name is resolved relative to an open directory and no symlink is followed,
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import stat
@@ -19,6 +18,7 @@ from pathlib import Path
 
 from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import BLOCK_BYTES, remove_tree
 
 _CHUNK_BYTES, _PAGE_BYTES = 64 * 1024, 4096
@@ -140,14 +140,14 @@ class _Round:
 
     def _link(self, first_path: str, target: ConfinedDirectory, name: str) -> None:
         parent, _, first_name = first_path.rpartition("/")
-        with _closing(self._root.open(parent or ".")) as directory:
+        with closing_fd(self._root.open(parent or ".")) as directory:
             os.link(first_name, name, src_dir_fd=directory, dst_dir_fd=target.descriptor, follow_symlinks=False)
 
     def _copy_file(self, source: ConfinedDirectory, target: ConfinedDirectory, name: str, path: str) -> None:
         flags, changes = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, self.result.changes
         with (
             WalkEntry(source.descriptor, name, [], is_directory=False).open_file() as original,
-            _closing(os.open(name, flags, 0o600, dir_fd=target.descriptor)) as copy,
+            closing_fd(os.open(name, flags, 0o600, dir_fd=target.descriptor)) as copy,
         ):
             wanted = os.fstat(original)
             if self._copy_contents(original, copy, wanted):
@@ -208,7 +208,7 @@ class _Round:
         os.chown(name, wanted.st_uid, wanted.st_gid, dir_fd=directory, follow_symlinks=False)
         _set_attributes(_path_in(target, name), attributes)
         if text is None:
-            with _closing(os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as handle:
+            with closing_fd(os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)) as handle:
                 Path(f"/proc/self/fd/{handle}").chmod(stat.S_IMODE(wanted.st_mode))
         os.utime(name, ns=(wanted.st_atime_ns, wanted.st_mtime_ns), dir_fd=directory, follow_symlinks=False)
 
@@ -219,14 +219,6 @@ class _Round:
     def _count(self, path: str) -> None:
         self.result.changes += 1
         self.result.example = self.result.example or path
-
-
-@contextlib.contextmanager
-def _closing(descriptor: int) -> Iterator[int]:
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
 
 
 def _status(directory: ConfinedDirectory, name: str) -> os.stat_result | None:

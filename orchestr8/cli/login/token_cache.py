@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 import shlex
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from orchestr8.cli.failures import DENIED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.client.access import Access
 from orchestr8.errors import NotFound, Orchestr8Error, Unauthenticated
+from orchestr8.util.descriptors import try_lock
 
 if TYPE_CHECKING:
     from orchestr8.cli.login.sso_api import IssuedTokens
@@ -117,19 +117,11 @@ class TokenCache:
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         deadline = time.monotonic() + _LOCK_SECONDS
         with self._path.with_suffix(".lock").open("a") as lock:
-            while not _try_lock(lock.fileno()):
+            while not try_lock(lock.fileno()):
                 if time.monotonic() > deadline:
                     raise Failure(f"timed out waiting for another command to release {lock.name}", "", TIMED_OUT)
                 time.sleep(0.05)
             yield
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 def _new_login(access: Access, tokens: IssuedTokens) -> CachedLogin:

@@ -31,6 +31,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
 from orchestr8.distributions.host import install_command
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.names import host_name
 from orchestr8.util.programs import ProgramResult, ProgramTimeout, run_program
 from orchestr8.util.terminal_text import sanitized
@@ -226,10 +227,8 @@ def _input_pipe(head: bytes, content: bytes | Path) -> Iterator[int]:
     source = content.open("rb") if isinstance(content, Path) else io.BytesIO(content)
     reading, writing = os.pipe()
     threading.Thread(target=feed, args=(source, writing), daemon=True).start()
-    try:
+    with closing_fd(reading):
         yield reading
-    finally:
-        os.close(reading)
 
 
 def _failure(login: Login, code: int, message: str) -> Failure:

@@ -31,6 +31,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.util.async_programs import run_program
 from orchestr8.util.confinement import ConfinedDirectory, read_regular_file
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import remove_tree
 
 _LAYERS = "overlay-layers/layers.json"
@@ -182,14 +183,11 @@ def _read_layer(store: Path, layer_id: str) -> Iterator[bytes]:
             if part.type != _FILE_CONTENT:
                 yield part.payload or b""
             elif part.size:
-                handle = files.open(part.name or os.fsdecode(part.name_raw), as_root=True)
-                try:
+                with closing_fd(files.open(part.name or os.fsdecode(part.name_raw), as_root=True)) as handle:
                     if not stat.S_ISREG(os.fstat(handle).st_mode):
                         raise UnknownLayout(f"{part.name!r} in layer {layer_id[:12]} is not a regular file")
                     with Path(f"/proc/self/fd/{handle}").open("rb", buffering=0) as file:
                         yield from iter(functools.partial(file.read, _CHUNK_BYTES), b"")
-                finally:
-                    os.close(handle)
 
 
 def _read_index(path: Path) -> dict[str, _Record]:
@@ -277,13 +275,11 @@ def _move_into(store: Path, path: str, file: Path) -> None:
     place, _, name = path.rpartition("/")
     with ConfinedDirectory(store.parent) as parent:
         descriptor = parent.open(f"{store.name}/{place}")
-    try:
+    with closing_fd(descriptor):
         target = Path(f"/proc/self/fd/{descriptor}", name)
         if stat.S_ISDIR(file.lstat().st_mode):
             remove_tree(target)
         file.replace(target)
-    finally:
-        os.close(descriptor)
 
 
 def _mark_opaque_directories(layer: Path) -> None:

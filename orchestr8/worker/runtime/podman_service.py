@@ -27,6 +27,7 @@ import trio
 from orchestr8.distributions.host import own_system
 from orchestr8.logs import get_logger
 from orchestr8.util.async_programs import open_program, run_program
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.programs import ProgramTimeout
 from orchestr8.util.retries import Backoff
 from orchestr8.worker.runtime.base import RuntimeUnavailable
@@ -169,11 +170,8 @@ async def _wait_for_exit(socket_path: str) -> None:
 
 
 async def _wait_for_process(pid: int) -> None:
-    descriptor = os.pidfd_open(pid)
-    try:
+    with closing_fd(os.pidfd_open(pid)) as descriptor:
         await trio.lowlevel.wait_readable(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def service_command(*, systemd: bool) -> list[str]:

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import BinaryIO
 
 from orchestr8.errors import NotFound
+from orchestr8.util.descriptors import closing_fd
 
 
 def open_below(directory: Path, relative: str) -> BinaryIO | list[str]:
     """Open a regular file, or list a directory in order with a slash after each subdirectory. Raises NotFound."""
     try:
-        descriptor = os.open(directory / relative.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
-        try:
+        with closing_fd(os.open(directory / relative.lstrip("/"), os.O_PATH | os.O_CLOEXEC)) as descriptor:
             held, mode = Path(f"/proc/self/fd/{descriptor}"), os.fstat(descriptor).st_mode
             if held.readlink().is_relative_to(directory.resolve()):
                 if stat.S_ISDIR(mode):
@@ -26,8 +26,6 @@ def open_below(directory: Path, relative: str) -> BinaryIO | list[str]:
                         return sorted(each.name + "/" * each.is_dir(follow_symlinks=False) for each in entries)
                 if stat.S_ISREG(mode):
                     return held.open("rb", buffering=0)
-        finally:
-            os.close(descriptor)
     except (OSError, ValueError) as error:
         raise NotFound("404 page not found") from error
     raise NotFound("404 page not found")

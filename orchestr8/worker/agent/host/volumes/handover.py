@@ -7,6 +7,8 @@ import os
 import stat
 from pathlib import Path
 
+from orchestr8.util.descriptors import closing_fd
+
 
 def take_file(directory: Path, name: str, limit_bytes: int) -> bytes:
     """Set the file aside, and return the start of the one that the previous call set aside.
@@ -17,15 +19,12 @@ def take_file(directory: Path, name: str, limit_bytes: int) -> bytes:
     taken, data = directory / f"{name}.taken", b""
     with contextlib.suppress(OSError):
         # O_PATH opens no device or FIFO, and pins the inode that is checked.
-        pinned = os.open(taken, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
-        try:
+        with closing_fd(os.open(taken, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)) as pinned:
             taken.unlink()
             if stat.S_ISREG(os.fstat(pinned).st_mode):
                 # O_NONBLOCK keeps a lease on the file from blocking the call.
                 with os.fdopen(os.open(f"/proc/self/fd/{pinned}", os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
                     data = file.read(limit_bytes)
-        finally:
-            os.close(pinned)
     with contextlib.suppress(OSError):
         (directory / name).rename(taken)
     return data

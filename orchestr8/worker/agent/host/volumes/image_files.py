@@ -14,6 +14,7 @@ import stat
 from pathlib import Path
 
 from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.programs import ProgramFailed, run_program
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
@@ -51,10 +52,8 @@ def size_bytes(image_root: str, path: str) -> int:
     """Return the disk usage of an image's directory. Raises OSError."""
     with ConfinedDirectory(image_root) as image:
         directory = image.open(path, as_root=True)
-    try:
+    with closing_fd(directory):
         return disk_bytes(f"/proc/self/fd/{directory}/.")
-    finally:
-        os.close(directory)
 
 
 def fill(volume: str, image_root: str, path: str) -> None:

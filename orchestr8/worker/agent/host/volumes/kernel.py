@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.syscalls import AT_FDCWD, ATTR_RDONLY, MS_SLAVE, checked, clone_mount, libc
 
 _MOVE_MOUNT, _MOVE_FROM_DESCRIPTOR = 429, 4
@@ -34,11 +35,8 @@ def copy_tree(source: str, target: str, *, read_only: bool = False) -> None:
     Nothing propagates back: unmounting the copy must never unmount anything on the host. The copy is therefore made a
     slave mount before it is attached. Raises OSError (ENOSYS before Linux 5.12).
     """
-    tree = clone_mount(source, ATTR_RDONLY if read_only else 0, MS_SLAVE, recursive=True)
-    try:
+    with closing_fd(clone_mount(source, ATTR_RDONLY if read_only else 0, MS_SLAVE, recursive=True)) as tree:
         checked(libc.syscall(_MOVE_MOUNT, tree, b"", AT_FDCWD, target.encode(), _MOVE_FROM_DESCRIPTOR), target)
-    finally:
-        os.close(tree)
     # Attaching under a shared mount made the copy shared again, though only with its own copies.
     checked(libc.mount(None, target.encode(), None, ctypes.c_ulong(MS_SLAVE | _MS_REC), None), target)
 

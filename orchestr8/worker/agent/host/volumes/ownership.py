@@ -14,6 +14,7 @@ import stat
 from pathlib import Path
 
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership
 
 _READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110
@@ -31,15 +32,12 @@ def apply_fs_group(root: str, ownership: FsGroupOwnership) -> None:
 
 
 def _change_owner(entry: WalkEntry, ownership: FsGroupOwnership) -> None:
-    descriptor = os.open(entry.name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=entry.parent)
-    try:
+    with closing_fd(os.open(entry.name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=entry.parent)) as descriptor:
         status = os.fstat(descriptor)
         if stat.S_ISLNK(status.st_mode):
             os.chown(entry.name, -1, ownership.gid, dir_fd=entry.parent, follow_symlinks=False)
         else:
             _set_group_and_mode(f"/proc/self/fd/{descriptor}", status, ownership)
-    finally:
-        os.close(descriptor)
 
 
 def _set_group_and_mode(path: str, status: os.stat_result, ownership: FsGroupOwnership) -> None:

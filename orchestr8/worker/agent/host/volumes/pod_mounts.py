@@ -15,6 +15,7 @@ import stat
 from pathlib import Path
 
 from orchestr8.util.confinement import ConfinedDirectory, leads_outside
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.agent.host.volumes import host_paths, kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -32,12 +33,9 @@ class PodMounts:
         with ConfinedDirectory(root) as volume:
             try:
                 mode = stat.S_IMODE(os.fstat(volume.descriptor).st_mode)
-                descriptor = volume.open_or_create(path, mode) if make else volume.open(path)
-                try:
+                with closing_fd(volume.open_or_create(path, mode) if make else volume.open(path)) as descriptor:
                     target = self._reset_mount_point(pod_uid, place, _is_directory(descriptor))
                     kernel.bind(f"/proc/self/fd/{descriptor}", str(target))
-                finally:
-                    os.close(descriptor)
             except FileNotFoundError as error:
                 raise VolumeFailed(f"subPath {path!r} does not exist in its volume") from error
             except OSError as error:
@@ -49,12 +47,9 @@ class PodMounts:
     def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
         target = self._directory(pod_uid) / f"volume-{volume}"
         if not kernel.mounted_below(target):  # keep an existing mount: containers may be starting from it
-            descriptor = host_paths.open_inside(prefix, path, kind)
-            try:
+            with closing_fd(host_paths.open_inside(prefix, path, kind)) as descriptor:
                 self._reset_mount_point(pod_uid, target.name, _is_directory(descriptor))
                 kernel.copy_tree(f"/proc/self/fd/{descriptor}", str(target))
-            finally:
-                os.close(descriptor)
         return str(target)
 
     def read_only_copy(self, pod_uid: str, place: str, source: str) -> str:

@@ -26,6 +26,7 @@ from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.clock import order_after
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
@@ -110,10 +111,8 @@ class TrashDirectory:
         """Overwrite the record in place, which also works on a full disk."""
         with self._lock:
             descriptor = os.open(self.generation(entry_id).parent / _AGE, os.O_WRONLY | os.O_CREAT, 0o600)
-            try:
+            with closing_fd(descriptor):
                 os.write(descriptor, b"%012d" % (self.age_seconds(entry_id) + int(seconds)))
-            finally:
-                os.close(descriptor)
 
     def is_pinned(self, entry_id: str) -> bool:
         """Return whether the entry holds a snapshot that a user made. An unreadable marker counts as one."""

@@ -18,6 +18,7 @@ from orchestr8 import limits
 from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
 from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.file_systems import fit_to_disk
 from orchestr8.worker.agent.host.blobs import Blob, DirectoryBlobStore
 
@@ -99,11 +100,8 @@ def unpack_context(archive: Path, directory: Path) -> None:
                     raise ValueError(f"it has more than {limits.BUILD_CONTEXT_DEPTH} levels of directories")
                 if str(name.parent) not in directories or os.path.lexists(directory / name):
                     raise ValueError(f"{member.name!r} is outside the context or appears twice")
-                parent = context.open(str(name.parent))
-                try:
+                with closing_fd(context.open(str(name.parent))) as parent:
                     _extract_member(tar, member, Path(f"/proc/self/fd/{parent}", name.name))
-                finally:
-                    os.close(parent)
                 if member.isdir():
                     directories.add(str(name))
     except (

@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from orchestr8.util.descriptors import closing_fd
+
 PLACEHOLDER_INODE = 2  # the empty directory that a snapshot has in place of a nested subvolume
 _GET_FLAGS, _SET_FLAGS, _FIEMAP = 0x80086601, 0x40086602, 0xC020660B
 _TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
@@ -52,11 +54,8 @@ class ExtentPart(NamedTuple):
 
 @contextlib.contextmanager
 def opened(path: Path) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_CLOEXEC)) as descriptor:
         yield descriptor
-    finally:
-        os.close(descriptor)
 
 
 def is_nocow(descriptor: int) -> bool:

@@ -14,6 +14,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 CONTROL = "/dev/loop-control"
@@ -33,14 +34,12 @@ def attached(image: Path) -> Iterator[str]:
     An existing device is reused: a container may still have it mounted, and two devices would corrupt the image.
     """
     device, descriptor = _open_existing(image) or _attach(image)
-    try:
+    with closing_fd(descriptor):
         # A discard, for example by fstrim.timer, would punch holes in the image and give up its reserved space.
         with contextlib.suppress(OSError):  # /sys is read-only in a container
             (_DEVICES / Path(device).name / "queue/discard_max_bytes").write_text("0")
         fcntl.ioctl(descriptor, _SET_CAPACITY)  # the image may have grown
         yield device
-    finally:
-        os.close(descriptor)
 
 
 def _open_existing(image: Path) -> tuple[str, int] | None:

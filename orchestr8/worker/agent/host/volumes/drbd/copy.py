@@ -17,6 +17,7 @@ from pathlib import Path
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.util.atomic_files import sync_directory
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_replica
@@ -32,12 +33,9 @@ _NO_SIGNATURE = 2  # blkid's exit code
 @contextlib.contextmanager
 def locked(generation: Path) -> Iterator[None]:
     """Serialize changes to a copy. This is not the volume's lock, whose holder may be waiting for a frozen device."""
-    descriptor = os.open(generation, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
+    with closing_fd(os.open(generation, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
-    finally:
-        os.close(descriptor)
 
 
 def retire(generation: Path) -> None:
