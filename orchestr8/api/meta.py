@@ -258,6 +258,14 @@ def object_reference(obj: Object) -> ObjectReference:
     )
 
 
+def with_finalizer(obj: K, finalizer: str) -> K:
+    """Add the finalizer, unless the object is already being deleted."""
+    meta = obj.metadata
+    if meta.deletion_timestamp is not None or finalizer in meta.finalizers:
+        return obj
+    return with_metadata(obj, finalizers=(*meta.finalizers, finalizer))
+
+
 def without_finalizer(obj: K, finalizer: str) -> K:
     return with_metadata(obj, finalizers=tuple(name for name in obj.metadata.finalizers if name != finalizer))
 

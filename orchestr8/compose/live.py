@@ -54,10 +54,6 @@ class LiveContainer:
         return bool(self.pod["metadata"].get("deletionTimestamp"))
 
     @property
-    def has_succeeded(self) -> bool:
-        return bool(self.state.get("terminated", {}).get("exitCode") == 0)
-
-    @property
     def is_from_earlier_release(self) -> bool:
         return not annotation(self.pod, DOCKER_OPTIONS)
 

@@ -104,16 +104,6 @@ class Versions:
             create_readable_directory(self.command.parent)
             _link(self.command, str(self.directory / _CURRENT / tree.COMMAND))
 
-    def switch_back(self) -> str:
-        """Swap the current and previous versions, and return the version that is now active. Raises NotFound."""
-        previous = self.previous()
-        if previous is None:
-            raise NotFound(
-                f"{self.directory} has no previous version: install the release file of the version that you want"
-            )
-        self.switch(previous)
-        return previous
-
     def prune(self, keep: Collection[str] = ()) -> list[str]:
         """Remove and return all versions except the current, the previous, the running one and ``keep``."""
         running = tree.running_tree()

@@ -46,6 +46,11 @@ def disk_bytes(directory: str | Path, files_max: int | None = _FILES_MAX) -> int
     return blocks * BLOCK_BYTES
 
 
+def is_empty_directory(directory: str | Path) -> bool:
+    with os.scandir(directory) as entries:
+        return next(entries, None) is None
+
+
 def make_directories(directory: Path, mode: int = 0o777) -> None:
     """Create a directory and its missing parents. Unlike ``Path.mkdir``, this does not recurse. Raises OSError."""
     missing = itertools.takewhile(lambda each: not each.is_dir(), itertools.chain([directory], directory.parents))

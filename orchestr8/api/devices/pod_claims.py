@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from orchestr8.api.devices.claims import ResourceClaim, ResourceClaimConsumerReference
 from orchestr8.api.fields import change
-from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import is_created_for
 
 PROTECTION = "resource.kubernetes.io/delete-protection"  # finalizer of a claim that a scheduler has allocated
 USERS_MAX = 256
@@ -16,11 +16,6 @@ def claim_names(pod: Pod) -> dict[str, str]:
     generated = {each.name: each.resource_claim_name for each in pod.status.resource_claim_statuses}
     names = {each.name: each.resource_claim_name or generated.get(each.name, "") for each in pod.spec.resource_claims}
     return {own_name: name for own_name, name in names.items() if name is not None}
-
-
-def is_created_for(claim: ResourceClaim, pod: Pod) -> bool:
-    owner = controller_of(claim)
-    return owner is not None and owner.uid == pod.metadata.uid
 
 
 def is_reserved_for(claim: ResourceClaim, pod: Pod) -> bool:

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 import msgspec
 
-from orchestr8.api.meta import controller_of
+from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod, Volume
-from orchestr8.api.storage.claim import PersistentVolumeClaim
 
 MOUNT_ONLY_CONTAINER = "orchestr8-mount"
 
@@ -43,7 +42,7 @@ def own_claim_name(pod: Pod, volume: Volume) -> str:
     return f"{pod.metadata.name}-{volume.name}"
 
 
-def is_created_for(claim: PersistentVolumeClaim, pod: Pod) -> bool:
+def is_created_for(claim: Object, pod: Pod) -> bool:
     """Return whether the claim was created for this exact pod, rather than for an earlier pod or by a user."""
     owner = controller_of(claim)
     return owner is not None and owner.uid == pod.metadata.uid

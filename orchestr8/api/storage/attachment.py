@@ -11,7 +11,7 @@ from typing import Annotated
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
-from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.meta import Object, ObjectMeta, with_finalizer
 from orchestr8.api.storage.volume import PersistentVolumeSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.common import check_count, check_length, check_text, check_unchanged, driver_name
@@ -101,10 +101,7 @@ def check_attachment_update(errors: FieldErrors, old: VolumeAttachment, new: Vol
 
 
 def default_attributes(attributes: VolumeAttributesClass) -> VolumeAttributesClass:
-    meta = attributes.metadata
-    if meta.deletion_timestamp is not None or ATTRIBUTES_PROTECTION in meta.finalizers:
-        return attributes
-    return with_metadata(attributes, finalizers=(*meta.finalizers, ATTRIBUTES_PROTECTION))
+    return with_finalizer(attributes, ATTRIBUTES_PROTECTION)
 
 
 def check_attributes(errors: FieldErrors, attributes: VolumeAttributesClass) -> None:

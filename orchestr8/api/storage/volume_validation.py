@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
 from orchestr8.api.fields import change, fill
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.shape import fields_of
-from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.meta import with_finalizer
 from orchestr8.api.pods.placement_validation import check_node_term
 from orchestr8.api.pods.volume_validation import check_host_path, check_nfs
 from orchestr8.api.pods.volumes import NFSVolumeSource
@@ -27,12 +26,11 @@ from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.validation.metadata import check_selector
 
-K = TypeVar("K", bound=Object)
 _OLD_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 
 
 def default_claim(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
-    claim = _with_finalizer(claim, claims.PROTECTION)
+    claim = with_finalizer(claim, claims.PROTECTION)
     spec = _with_both_sources(default_claim_spec(claim.spec))
     return change(claim, spec=spec, status=fill(claim.status, phase="Pending"))
 
@@ -58,7 +56,7 @@ def default_claim_spec(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaim
 
 
 def default_volume(volume: PersistentVolume) -> PersistentVolume:
-    volume = _with_finalizer(volume, storage.PROTECTION)
+    volume = with_finalizer(volume, storage.PROTECTION)
     spec = fill(volume.spec, volume_mode="Filesystem", persistent_volume_reclaim_policy="Retain")
     if spec.host_path is not None and spec.host_path.type is None:
         spec = change(spec, host_path=change(spec.host_path, type=""))
@@ -67,13 +65,6 @@ def default_volume(volume: PersistentVolume) -> PersistentVolume:
 
 def default_class(storage_class: StorageClass) -> StorageClass:
     return fill(storage_class, reclaim_policy="Delete", volume_binding_mode="Immediate")
-
-
-def _with_finalizer(obj: K, finalizer: str) -> K:
-    meta = obj.metadata
-    if meta.deletion_timestamp is not None or finalizer in meta.finalizers:
-        return obj
-    return with_metadata(obj, finalizers=(*meta.finalizers, finalizer))
 
 
 ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")

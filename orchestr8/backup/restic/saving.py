@@ -25,6 +25,7 @@ from orchestr8.backup.restic.snapshots import Snapshot, Summary
 from orchestr8.backup.restic.survey import VolumeSurvey
 from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import ConfinedView
+from orchestr8.util.trees import is_empty_directory
 
 OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
 
@@ -53,7 +54,7 @@ async def save_backup(
         VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
     )
     labels += _survey_labels(survey)
-    if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
+    if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
         source, labels = Path(invocation.environment["TMPDIR"], tags.EMPTY), [*labels, tags.EMPTY]
         source.mkdir(exist_ok=True)
         (source / ".orchestr8-empty-volume").touch()
@@ -139,8 +140,3 @@ def backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> lis
 def _survey_labels(survey: VolumeSurvey) -> list[str]:
     optional = {tags.ATTRIBUTES: survey.has_attributes, f"{tags.HOLES}={survey.hole_bytes}": survey.hole_bytes}
     return [*tags.files_tags(tags.LEFT_OUT, survey.left_out), *(label for label, value in optional.items() if value)]
-
-
-def _is_empty(directory: Path) -> bool:
-    with os.scandir(directory) as entries:
-        return next(entries, None) is None

@@ -19,9 +19,9 @@ _CONFLICT = 4
 _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
 
 
-def list_route_objects(objects: ProjectObjects, project: str, kinds: Iterable[str] = _ROUTE_KINDS) -> list[Object]:
+def list_route_objects(objects: ProjectObjects, project: str) -> list[Object]:
     cluster, selector = objects.cluster, f"{traefik.ROUTE_LABEL}={object_name(project)}"
-    resources = map(objects.resource, kinds)
+    resources = map(objects.resource, _ROUTE_KINDS)
     return [each for kind in resources for each in cluster.list(kind, cluster.namespace, labelSelector=selector)]
 
 

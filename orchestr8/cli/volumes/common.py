@@ -31,11 +31,11 @@ _RECONNECT_SECONDS = 2.0
 _OUTCOME_UNKNOWN = 8
 
 
-def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
+def claim_path(cluster: Cluster, claim: str, verb: str) -> str:
     kind, _, name = claim.rpartition("/")
     if kind not in ("", "pvc", "persistentvolumeclaim", "persistentvolumeclaims"):
         raise Failure(f"{kind} is not a PersistentVolumeClaim", f"orchestr8 get pvc -n {cluster.namespace}", 4)
-    return f"{route}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
+    return f"{VOLUMES_PATH}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
 
 
 def run_with_progress(

@@ -17,12 +17,11 @@ from orchestr8.applications.databases.objects import CONTAINER, DATABASE_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
-from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import scratch
+from orchestr8.master.storage.backups.hook import audit_exec
 from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessInput, ProcessOutput
 from orchestr8.util.names import is_generated_for
 
@@ -98,8 +97,7 @@ class UpgradeSession:
 
     async def execute(self, pod: Pod, script: str, container: str = CONTAINER, stdin: bytes = b"") -> bytes:
         """Run a script in a container, and return its output. Raises Unavailable or OperationFailed."""
-        if self.deps.audit is not None:
-            self.deps.audit.record(self._audit_entry(pod))
+        audit_exec(self.deps, self.run.requester.user, pod, f"databases/{self.namespace}/{self.name}/upgrade")
         uid, command = pod.metadata.uid, ("sh", "-ec", script)
         params = ExecParams(uid=uid, container=container, command=command, stdin=bool(stdin), stdout=True, stderr=True)
         message, output = ProcessOutput(), {"stdout": bytearray(), "stderr": bytearray()}
@@ -117,18 +115,3 @@ class UpgradeSession:
             reason = output["stderr"].decode(errors="replace").strip()[-_ERROR_CHARS:]
             raise OperationFailed(f"a command in pod {pod.metadata.name} failed: {reason}")
         return bytes(output["stdout"])
-
-    def _audit_entry(self, pod: Pod) -> AuditEntry:
-        return AuditEntry(
-            time=self.deps.clock.now(),
-            id=self.deps.names.uid(),
-            user=self.run.requester.user,
-            address="",
-            verb="create",
-            resource="pods/exec",
-            namespace=self.namespace,
-            name=pod.metadata.name,
-            path=f"{OWN_API}databases/{self.namespace}/{self.name}/upgrade",
-            code=101,
-            revision=self.deps.store.revision,
-        )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from orchestr8.api.cluster.drain import DrainRules, PodSelection, select_pods
@@ -18,6 +18,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import REBOOTS_FROM
+from orchestr8.master.controllers.node.host_loss import voters_of
 from orchestr8.master.upgrade import record
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
@@ -70,7 +71,7 @@ def runs_drains(master: Master) -> bool:
 
 def missing_for_quorum(leaving: Master, masters: Sequence[Master]) -> list[str]:
     """Return the absent voters if also losing ``leaving`` would lose the quorum, otherwise []."""
-    voters = _voters(masters)
+    voters = voters_of(masters)
     absent = [each["name"] for each in voters if not _is_current(each) and each is not leaving]
     return absent if leaving in voters and 2 * (len(voters) - len(absent) - 1) <= len(voters) else []
 
@@ -102,7 +103,7 @@ def lack_of_voters(name: str, voters: Collection[str]) -> str:
 
 
 def voter_names(masters: Sequence[Master]) -> list[str]:
-    return [each["name"] for each in _voters(masters)]
+    return [each["name"] for each in voters_of(masters)]
 
 
 def master_delay(name: str, masters: Sequence[Master]) -> str:
@@ -132,7 +133,7 @@ def unexplained_absence(view: View) -> str:
 
 def outage_warnings(view: View, node: Node, masters: Sequence[Master]) -> Iterator[str]:
     """Describe what is unavailable while the host reboots."""
-    name, voters, nodes = node.metadata.name, _voters(masters), view.list(Node)
+    name, voters, nodes = node.metadata.name, voters_of(masters), view.list(Node)
     if len(nodes) == 1:
         yield f"{name} is the only node, so all applications are down while it reboots"
     elif pinned := [pod for pod in view.pods_on(name) if not pod.has_finished and is_pinned(view, pod, nodes)]:
@@ -196,11 +197,7 @@ def recovery_obstacle(view: View, node: Node, masters: Sequence[Master], workloa
     return ""
 
 
-def _voters(masters: Sequence[Master]) -> list[Master]:
-    return [each for each in masters if each["role"] != "learner"]
-
-
-def _is_current(master: Master) -> bool:
+def _is_current(master: Mapping[str, Any]) -> bool:
     return master["connected"] and (master.get("lagEntries") or 0) <= _LAG_ENTRIES_MAX
 
 

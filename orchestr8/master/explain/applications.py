@@ -26,6 +26,7 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL, DATABASE_URL
 from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
 from orchestr8.master.status.problems.owners import owner_chain
@@ -163,7 +164,7 @@ def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
         found.lines.append(f"{name} {_describe_job(workload)}.")
         pods = [] if has_condition(workload, "Complete") else pods
     else:
-        pods = list(filter(_is_active, pods))
+        pods = list(filter(is_active, pods))
         wanted = workload.status.desired_number_scheduled if isinstance(workload, DaemonSet) else workload.spec.replicas
         state = f"has {sum(pod.is_ready for pod in pods)} of {wanted} pods ready"
         if subject in found.stopped:
@@ -219,7 +220,7 @@ def _inspect_service(view: View, service: Service, found: _Findings) -> None:
         found.subjects.add(owner)
     elif selector:
         pods = [pod for pod in view.list(Pod, namespace) if selector.items() <= pod.metadata.labels.items()]
-        found.lines += _describe_selection(service, pods := list(filter(_is_active, pods)))
+        found.lines += _describe_selection(service, pods := list(filter(is_active, pods)))
         found.pods.update((pod.metadata.name, pod) for pod in pods)
     elif (namespace, name) == DNS_SERVICE:
         found.lines.append(f"Service {name} needs no pods, because each node answers DNS queries itself.")
@@ -269,10 +270,6 @@ def _inspect_ingress(view: View, ingress: Ingress, found: _Findings) -> None:
             _inspect_service(view, service, found)
     if len(names) > _MAX_SERVICES:
         found.lines.append(f"Only the first {_MAX_SERVICES} of its {len(names)} Services were checked.")
-
-
-def _is_active(pod: Pod) -> bool:
-    return not pod.has_finished and pod.metadata.deletion_timestamp is None
 
 
 def _subject(obj: Object) -> str:

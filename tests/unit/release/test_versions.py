@@ -35,12 +35,12 @@ def test_switch_switch_back_and_prune(versions, release):
     assert (versions.current(), versions.previous(), versions.placed()) == (None, None, [])
     for version in ("0.8.0", "0.9.0", "0.10.0", "0.11.0"):
         versions.place(release(version))
-    with pytest.raises(NotFound, match="no previous version"):
-        versions.switch_back()
+    assert versions.previous() is None
     for version in ("0.9.0", "0.10.0", "0.10.0"):
         versions.switch(version)
     assert (running(versions), versions.current(), versions.previous()) == ("0.10.0", "0.10.0", "0.9.0")
-    assert versions.switch_back() == running(versions) == "0.9.0"
+    versions.switch(versions.previous())
+    assert versions.current() == running(versions) == "0.9.0"
     assert versions.prune(keep=["0.11.0"]) == ["0.8.0"]
     assert versions.placed() == ["0.9.0", "0.10.0", "0.11.0"]
     assert file.load(versions.file_of("0.11.0"), TRUSTED).manifest.version == "0.11.0"

@@ -61,8 +61,8 @@ class StageWriter:
     def note_rewrite(self, construct: str) -> None:
         self.plan.rewrites.append(f"{construct} (Dockerfile line {self.instruction.line})")
 
-    def add_helper_stage(self, base: str | PlanStage = "scratch") -> PlanStage:
-        self.plan.stages.append(stage := self.plan.start_stage(base, self.instruction))
+    def add_helper_stage(self) -> PlanStage:
+        self.plan.stages.append(stage := self.plan.start_stage("scratch", self.instruction))
         return stage
 
     def absolute(self, path: str) -> str:

@@ -60,8 +60,7 @@ async def run_command(
     """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
     params = ExecParams(uid=pod.metadata.uid, container=container, command=policy.command, stdout=False, stderr=False)
     subject = f"the backup command in pod {pod.metadata.name}, container {container},"
-    if deps.audit is not None:
-        deps.audit.record(_audit_entry(deps, claim, pod))
+    audit_exec(deps, BACKUP_USER, pod, f"volumes/{claim.metadata.namespace}/{claim.metadata.name}/backups")
     message = ProcessOutput()
     with trio.move_on_after(_COMMAND_SECONDS) as timeout, suppress(trio.EndOfChannel):
         async with POD_EXEC.open_on(deps.sessions, pod.spec.node_name or "", params) as stream:
@@ -78,21 +77,24 @@ async def run_command(
         )
 
 
-def _audit_entry(deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod) -> AuditEntry:
-    """Describe the run like the start of an exec through the API. The path names the claim."""
-    return AuditEntry(
+def audit_exec(deps: FeatureDeps, user: str, pod: Pod, route: str) -> None:
+    """Record a command like the start of an exec through the API. ``route`` names the work that runs it."""
+    if deps.audit is None:
+        return
+    entry = AuditEntry(
         time=deps.clock.now(),
         id=deps.names.uid(),
-        user=BACKUP_USER,
+        user=user,
         address="",
         verb="create",
         resource="pods/exec",
         namespace=pod.metadata.namespace,
         name=pod.metadata.name,
-        path=f"{OWN_API}volumes/{claim.metadata.namespace}/{claim.metadata.name}/backups",
+        path=OWN_API + route,
         code=101,
         revision=deps.store.revision,
     )
+    deps.audit.record(entry)
 
 
 def _volume_names(pod: Pod, claim: str) -> set[str]:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 import trio
 
 from orchestr8.api.machinery import quantity
+from orchestr8.api.machinery.quantity import format_bytes
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import next_tick
@@ -34,14 +35,14 @@ def exceeded_limit(pod: Pod, containers: Mapping[str, int], volumes: Mapping[str
     """Return the eviction message, or "" if the pod is within its limits. Both mappings hold disk bytes by name."""
     for name, limit in _volume_limits(pod).items():
         if volumes.get(name, 0) > limit:
-            return f'Usage of EmptyDir volume "{name}" exceeds the limit "{_format_bytes(limit)}".'
+            return f'Usage of EmptyDir volume "{name}" exceeds the limit "{format_bytes(limit)}".'
     total = _pod_limit(pod)
     if total and sum(containers.values()) + sum(volumes.values()) > total:
-        return f"Pod ephemeral local storage usage exceeds the total limit of containers {_format_bytes(total)}."
+        return f"Pod ephemeral local storage usage exceeds the total limit of containers {format_bytes(total)}."
     for container in pod.spec.init_and_main_containers:
         limit = _limit(container)
         if limit and containers.get(container.name, 0) > limit:
-            return f"Container {container.name} exceeded its local ephemeral storage limit {_format_bytes(limit)!r}."
+            return f"Container {container.name} exceeded its local ephemeral storage limit {format_bytes(limit)!r}."
     return ""
 
 
@@ -103,7 +104,3 @@ def _volume_limits(pod: Pod) -> dict[str, int]:
         for volume in pod.spec.volumes
         if volume.empty_dir is not None and volume.empty_dir.size_limit and volume.empty_dir.medium != "Memory"
     }
-
-
-def _format_bytes(amount: int) -> str:
-    return quantity.format_bytes(amount)

@@ -16,7 +16,7 @@ from pathlib import Path
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.programs import ProgramFailed, run_program
-from orchestr8.util.trees import disk_bytes, remove_tree
+from orchestr8.util.trees import disk_bytes, is_empty_directory, remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -25,11 +25,6 @@ _COPY_SECONDS = 600
 _TEXT_BYTES = 1024 * 1024
 _MISSING = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-
-
-def is_empty(directory: str) -> bool:
-    with os.scandir(directory) as entries:
-        return next(entries, None) is None
 
 
 def read_text(image_root: str, path: str) -> str:
@@ -75,14 +70,14 @@ def fill(volume: str, image_root: str, path: str) -> None:
         copy = Path(volume).with_name(_COPY)
         # pods that share it may start concurrently
         fcntl.flock(close_later(os.open(copy.parent, _DIRECTORY)), fcntl.LOCK_EX)
-        if not is_empty(volume):
+        if not is_empty_directory(volume):
             return
         remove_tree(copy)
         stack.callback(remove_tree, copy)
         _copy(source, copy)
         target = close_later(os.open(volume, _DIRECTORY))
         kernel.sync(target)  # sync first: a non-empty volume is never populated again
-        if is_empty(volume):
+        if is_empty_directory(volume):
             original = os.fstat(source)
             os.fchown(target, original.st_uid, original.st_gid)
             os.fchmod(target, stat.S_IMODE(original.st_mode))

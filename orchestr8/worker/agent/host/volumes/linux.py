@@ -21,7 +21,7 @@ from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, Nf
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
-from orchestr8.util.trees import disk_bytes
+from orchestr8.util.trees import disk_bytes, is_empty_directory
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.agent.host.volumes import archive, handover, image_files, kernel
 from orchestr8.worker.agent.host.volumes.base import (
@@ -231,7 +231,7 @@ class LinuxVolumes:
 
     async def may_fill(self, path: str) -> bool:
         is_own = Path(path.removesuffix(f"/{FILES}")).parent.parent in (self._directories.root, self._pods)
-        return is_own and await self._in_thread(image_files.is_empty, path)
+        return is_own and await self._in_thread(is_empty_directory, path)
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
         name = Path(path.removesuffix(f"/{FILES}")).parent.name
@@ -290,6 +290,4 @@ class LinuxVolumes:
 
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         with volume_failures():
-            return await trio.to_thread.run_sync(
-                functools.partial(function, *arguments), limiter=self._limiter, abandon_on_cancel=False
-            )
+            return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
