@@ -30,6 +30,15 @@ _KUBECTL_COMMANDS = {
 _UNLIKE_KUBECTL = ("--grep", "--level", "--to-point", "--address")  # kubectl lacks these, or uses every value
 _OVERRIDABLE = ("--timeout", "--log-level")  # nothing is lost when a script's default is overridden
 
+yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+# With this, a script can pass --yes to every command of a family, without knowing which of them ask.
+ignored_yes_option = click.option(
+    "-y", "--yes", is_flag=True, expose_value=False, help="Has no effect, because this command never asks."
+)
+output_option = click.option(
+    "-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format."
+)
+
 
 def with_cluster_options(*, hidden: bool = False) -> Callable[[F], F]:
     """Add -n, --context, --kubeconfig, --as and --as-group to a command."""

@@ -12,6 +12,7 @@ from orchestr8.cli.databases.lookup import DATABASES_PATH, find_database
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.options import output_option, yes_option
 from orchestr8.cli.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.backups import warn_of_damage
@@ -25,7 +26,7 @@ _name_argument = click.argument("name", metavar="NAME", shell_complete=complete_
 
 @click.command(epilog="\b\nExamples:\n  orchestr8 database list-backups db\n")
 @_name_argument
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_backups(cluster: Cluster, name: str, output_format: str | None) -> None:
     """List a database's backups and restorable times.
@@ -57,7 +58,7 @@ Examples:
 @click.option("--at", metavar="TIME", help=AT_HELP)
 @click.option("--from", "source", metavar="ID", help="The ID of a backup; default: latest.")
 @click.option("--image", default="", metavar="IMAGE", help="Image for another major version; default: its earlier one.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @timeout_option
 @with_cluster
 def restore(

@@ -10,7 +10,7 @@ import click
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.history import Document, local_time, newest_entries, resource_name
-from orchestr8.cli.options import defaults_to_all_namespaces
+from orchestr8.cli.options import defaults_to_all_namespaces, output_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 
@@ -35,7 +35,7 @@ Examples:
 @click.option("--failed", is_flag=True, help="Show only failed and denied requests.")
 @click.option("--since", metavar="TIME", help="Show only requests newer than this, such as 30m, 2h or 7d.")
 @click.option("--limit", type=click.IntRange(1), default=100, show_default=True, help="Maximum number of entries.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def audit(
     cluster: Cluster,

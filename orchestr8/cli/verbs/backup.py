@@ -21,6 +21,7 @@ from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.node_control import MASTERS_PATH
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.options import output_option, yes_option
 from orchestr8.cli.verbs import backup_target
 from orchestr8.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.util import atomic_files
@@ -71,7 +72,7 @@ def create(cluster: Cluster, reason: str) -> None:
 
 
 @backup.command("list")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the backups of all masters."""
@@ -155,7 +156,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
 @backup.command()
 @click.argument("what", metavar="FILE|NAME|latest")
 @_key_option
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @with_cluster
 def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> None:
     """Restore the whole cluster state from a backup.

@@ -18,7 +18,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure, reporting_errors
 from orchestr8.cli.objects.files import read_text
-from orchestr8.cli.options import option_value
+from orchestr8.cli.options import ignored_yes_option, option_value, output_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import claim_path
 from orchestr8.errors import NotFound
@@ -75,7 +75,7 @@ def set_(cluster: Cluster, address: str, secret: str) -> None:
 
 
 @target.command()
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
     """Show the target and whether the cluster state is there."""
@@ -97,6 +97,7 @@ def show(cluster: Cluster, output_format: str | None) -> None:
 
 
 @target.command()
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster) -> None:
     """Stop backing up to the target. Nothing in it is deleted."""

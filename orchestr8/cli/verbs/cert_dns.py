@@ -15,6 +15,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Conflict, Forbidden, Invalid, NotFound
@@ -130,10 +131,14 @@ def set_(
 
 
 @dns_commands.command("list")
+@output_option
 @with_cluster
-def list_(cluster: Cluster) -> None:
+def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the domains and their DNS providers."""
-    if solvers := _solvers(cluster.api.get(_SETTINGS)):
+    solvers = _solvers(cluster.api.get(_SETTINGS))
+    if output_format:
+        output.show_object({"items": solvers}, output_format)
+    elif solvers:
         output.TextTable(["Domain", "Provider", "Namespaces", "Secret"]).show(
             [each["domain"], each["provider"], ",".join(each["namespaces"]), each["secretName"]] for each in solvers
         )
@@ -155,6 +160,7 @@ def check(cluster: Cluster, domain: str | None) -> None:
 
 @dns_commands.command()
 @click.argument("domain", type=_normalize_domain)
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, domain: str) -> None:
     """Stop using DNS challenges for a domain.

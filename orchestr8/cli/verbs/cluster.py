@@ -18,6 +18,7 @@ from orchestr8.cli.display.recovery_key import print_recovery_key
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import TIMED_OUT, Failure, reporting_errors
 from orchestr8.cli.host.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.remote import cluster_file, plan, ssh
 from orchestr8.cli.remote.cluster_file import ClusterFile, WantedHost
 from orchestr8.cli.remote.host_output import HostOutput, SetupOutput
@@ -334,7 +335,7 @@ Examples:
 )
 @_with_hosts
 @_via_option
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 def destroy(request: _Request, via: str | None, yes: bool) -> None:
     """Remove orchestr8 from all hosts.
 

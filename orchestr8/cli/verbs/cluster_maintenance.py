@@ -15,6 +15,7 @@ from orchestr8.cli.failures import UNREACHABLE, Failure
 from orchestr8.cli.objects.drains import leader_runs_drains
 from orchestr8.cli.objects.evictions import select_node_pods
 from orchestr8.cli.objects.operations import DRAINS_PATH
+from orchestr8.cli.options import output_option
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import Forbidden
 from orchestr8.util.terminal_text import sanitized
@@ -100,7 +101,7 @@ Example:
   orchestr8 cluster maintenance show -o json
 """
 )
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
     """Show the window, and the hosts that need a reboot."""

@@ -22,7 +22,7 @@ from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ProjectObjects
 from orchestr8.cli.objects.compose_release import cancel_releases, prepare_release, project_release, show_preview
 from orchestr8.cli.objects.compose_status import require_services, service_containers, show_pods
-from orchestr8.cli.options import option_value, with_cluster_options
+from orchestr8.cli.options import ignored_yes_option, option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
@@ -149,7 +149,7 @@ def compose(**_: Any) -> None:
 )
 @click.option("--from-docker", is_flag=True, help="Move the project, with its data, from Docker on this node.")
 @click.option("--undo", is_flag=True, help="With --from-docker, stop the project here and start it in Docker again.")
-@click.option("--yes", is_flag=True, help="With --from-docker, do not ask for confirmation.")
+@click.option("-y", "--yes", is_flag=True, help="With --from-docker, do not ask for confirmation.")
 @_dry_run
 @_timeout
 @_with_project_options("-f")
@@ -266,6 +266,7 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 @click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @_dry_run
 @_timeout
+@ignored_yes_option
 @_with_project_options("-f")
 @with_cluster
 def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:

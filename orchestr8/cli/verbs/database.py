@@ -29,6 +29,7 @@ from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.rollouts import PodProblemFinder, with_problem
+from orchestr8.cli.options import ignored_yes_option, output_option, yes_option
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.delete import wait_for_deletion
@@ -98,8 +99,9 @@ def create(
 
 @database.command("list", epilog="\b\nExamples:\n  orchestr8 database list -A\n")
 @click.option("-A", "--all-namespaces", is_flag=True, help="List the databases of all namespaces.")
+@output_option
 @with_cluster
-def list_(cluster: Cluster, all_namespaces: bool) -> None:
+def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> None:
     """List databases. `orchestr8 volume list` shows their size and last backup."""
     namespace = None if all_namespaces else cluster.namespace
     rows = [
@@ -107,7 +109,7 @@ def list_(cluster: Cluster, all_namespaces: bool) -> None:
         for each in cluster.list(cluster.find("deployments"), namespace, labelSelector=DATABASE_LABEL)
         if (found := Database.of(each))
     ]
-    if not rows:
+    if not rows and not output_format:
         echo(
             f"No databases found. To create one: orchestr8 database create postgres db -n {cluster.namespace}", err=True
         )
@@ -115,7 +117,11 @@ def list_(cluster: Cluster, all_namespaces: bool) -> None:
     first = 0 if all_namespaces else 1
     columns = ("namespace", "name", "engine", "status", "claim", "image", "restorable")
     times = {each: backups.restorable_times(cluster, each) for each in sorted({row[0] for row in rows})}
-    output.TextTable(columns[first:]).show((*row[first:], times[row[0]].get(row[4], "no WAL archive")) for row in rows)
+    table = [(*row, times[row[0]].get(row[4], "no WAL archive")) for row in rows]
+    if output_format:
+        output.show_object({"items": [dict(zip(columns, row, strict=True)) for row in table]}, output_format)
+    else:
+        output.TextTable(columns[first:]).show(row[first:] for row in table)
 
 
 database.add_command(backups.list_backups, "list-backups")
@@ -148,7 +154,7 @@ def shell(cluster: Cluster, name: str, arguments: tuple[str, ...], admin: bool) 
 @_NAME_ARGUMENT
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.option("--replace", is_flag=True, help="Discard the database's present contents if the import succeeds.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @with_cluster
 def import_(cluster: Cluster, name: str, file: Path, replace: bool, yes: bool) -> None:
     """Import a dump from pg_dump, mariadb-dump or mysqldump.
@@ -179,7 +185,7 @@ def export(cluster: Cluster, name: str, file: Path | None) -> None:
 @_NAME_ARGUMENT
 @click.option("--to", "version", type=int, required=True, metavar="VERSION", help="The new major version.")
 @click.option("--image", default="", metavar="IMAGE", help="Use this image instead of the official one.")
-@click.option("-y", "--yes", is_flag=True, expose_value=False, help="Has no effect, because an upgrade never asks.")
+@ignored_yes_option
 @with_cluster
 def upgrade(cluster: Cluster, name: str, version: int, image: str) -> None:
     """Upgrade PostgreSQL to a new major version.
@@ -199,7 +205,7 @@ def upgrade(cluster: Cluster, name: str, version: int, image: str) -> None:
 
 @database.command(epilog="\b\nExamples:\n  orchestr8 database delete db\n")
 @_NAME_ARGUMENT
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @with_cluster
 def delete(cluster: Cluster, name: str, yes: bool) -> None:
     """Delete a database. Its data goes to the trash, and its backups stay."""

@@ -11,6 +11,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure, failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.options import ignored_yes_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.errors import NotFound
@@ -46,6 +47,7 @@ Examples:
 @click.option("--ignore-not-found", is_flag=True, help="Do not fail if an object does not exist.")
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the objects are deleted.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait.")
+@ignored_yes_option
 @with_selection_options
 @with_change_options
 @with_cluster

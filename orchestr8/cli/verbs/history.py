@@ -20,6 +20,7 @@ from orchestr8.cli.objects.history import (
     request_history,
     warn_if_incomplete,
 )
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 from orchestr8.util.terminal_text import sanitized
@@ -169,7 +170,7 @@ To roll back only a workload's pod template, use `orchestr8 rollout undo`. Its r
 @click.option("--to-revision", type=click.IntRange(1), metavar="N", help="Restore this revision.")
 @click.option("--before", type=click.IntRange(1), metavar="N", help="Restore the state just before this revision.")
 @click.option("--dry-run", is_flag=True, help="Show the diff without changing anything.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @with_cluster
 def revert(
     cluster: Cluster, what: tuple[str, ...], to_revision: int | None, before: int | None, dry_run: bool, yes: bool

@@ -28,6 +28,7 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.image_archive import Archive, Found, unique
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
@@ -91,7 +92,7 @@ def load(cluster: Cluster, file: Path, names: tuple[str, ...], no_wait: bool, ti
 
 
 @image.command("list")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List loaded images with their nodes and backups."""
@@ -129,6 +130,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
 
 @image.command()
 @click.argument("names", nargs=-1, required=True, metavar="NAME...")
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, names: tuple[str, ...]) -> None:
     """Remove a loaded image from every node.

@@ -18,6 +18,7 @@ from orchestr8.cli.display.output import format_duration
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.node_control import MASTERS_PATH, remove_master
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.cli.verbs.completion import complete_masters
 from orchestr8.util.names import with_port
 
@@ -32,7 +33,7 @@ Examples:
   orchestr8 master list -o json
 """,
 )
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the masters, their roles and their lag."""
@@ -91,6 +92,7 @@ Examples:
 )
 @click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @click.option("--force", is_flag=True, help="Remove it even if the remaining masters have no quorum.")
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, name: str, force: bool) -> None:
     """Remove a master.

@@ -13,6 +13,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, Failure, reporting_errors, require_root
 from orchestr8.cli.objects.pods import find_pod
+from orchestr8.cli.options import output_option
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.secrets import SETTINGS, wait_rotated
@@ -72,7 +73,7 @@ def open_ports(roles: tuple[str, ...], address: str | None) -> None:
 
 
 @network.command()
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
     """Show each node's network state and the paths between sites."""
@@ -189,7 +190,7 @@ def _node_summary(node: dict[str, Any]) -> dict[str, Any]:
 
 @network.command()
 @click.argument("what", metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
     """Show which traffic the NetworkPolicies allow for a pod."""

@@ -23,6 +23,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.drains import drain_for_removal
 from orchestr8.cli.objects.volume_copies import list_replicated_volumes
+from orchestr8.cli.options import ignored_yes_option
 from orchestr8.cli.renamed import keep_former_name
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
@@ -116,6 +117,7 @@ Examples:
 @_name
 @click.option("--force", is_flag=True, help="Abandon unmanaged pods, emptyDir volumes and local volume claims.")
 @_timeout
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, name: str, force: bool, timeout: str) -> None:
     """Drain a node and remove its host from the cluster.

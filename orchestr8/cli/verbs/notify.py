@@ -12,6 +12,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
@@ -118,7 +119,7 @@ def logs(cluster: Cluster, name: str, off: bool) -> None:
 
 
 @notify.command("list")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the channels and their state.
@@ -154,6 +155,7 @@ def test(cluster: Cluster, name: str) -> None:
 
 @notify.command()
 @click.argument("name")
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, name: str) -> None:
     """Remove a channel."""

@@ -49,7 +49,7 @@ list the other survivors as lost.
 @click.option(
     "--lost", metavar="NAMES", help="Comma-separated names of the permanently lost masters; skips the prompt."
 )
-@click.option("--yes", is_flag=True, help="Treat all other masters as lost, without prompting.")
+@click.option("-y", "--yes", is_flag=True, help="Treat all other masters as lost, without prompting.")
 @click.option("--force", is_flag=True, help="Continue even if a lost master appears to be reachable.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")

@@ -12,9 +12,10 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.rewind import print_timeline, rewind
 from orchestr8.cli.objects.selection import SelectionOptions
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.times import AT_HELP, parse_time
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.verbs.rollout import to_point_option, undo_rollouts, with_data_option, yes_option
+from orchestr8.cli.verbs.rollout import to_point_option, undo_rollouts, with_data_option
 from orchestr8.errors import NotFound
 
 

@@ -27,6 +27,7 @@ from orchestr8.cli.objects.rollouts import (
     warn_of_overwritten_files,
 )
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.restore_points import print_restore_points
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
@@ -42,7 +43,6 @@ with_data_option = click.option(
 to_point_option = click.option(
     "--to-point", metavar="POINT", help="Restore point from `rollout history` to roll back to. Implies --with-data."
 )
-yes_option = click.option("-y", "--yes", is_flag=True, help="Replace data without asking for confirmation.")
 
 
 @click.group(

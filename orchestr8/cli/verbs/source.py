@@ -11,6 +11,7 @@ from orchestr8.cli.deployment.branch import print_newest_release
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.cli.sources import SOURCES_PATH, Source, default_source_name, source_path, wait_for_answer, webhook_url
 from orchestr8.util.terminal_text import sanitized
 
@@ -92,7 +93,7 @@ def add(
 @source.command("list")
 @click.argument("name", required=False)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces that you can read.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_(cluster: Cluster, name: str | None, all_namespaces: bool, output_format: str | None) -> None:
     """List the sources with their commits, last errors and drift.
@@ -184,6 +185,7 @@ def sync(cluster: Cluster, name: str, timeout: str) -> None:
 
 @source.command()
 @click.argument("name")
+@ignored_yes_option
 @with_cluster
 def remove(cluster: Cluster, name: str) -> None:
     """Stop syncing a repository and keep its objects. Previews are deleted."""

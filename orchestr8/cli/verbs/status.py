@@ -16,6 +16,7 @@ from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.redraw import redraw_forever
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
+from orchestr8.cli.options import output_option
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
 from orchestr8.client.resources import with_query
@@ -34,7 +35,7 @@ Examples:
   orchestr8 status --check  # Exit with 0 if healthy, 11 on problems, 6 without a quorum
 """
 )
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @click.option("--check", is_flag=True, help="Exit with 11 if there are problems, or with 6 without a quorum.")
 @click.option("-w", "--watch", is_flag=True, help="Refresh the status whenever it changes.")
 @with_cluster
@@ -165,7 +166,7 @@ Examples:
 """
 )
 @click.option("--client", "only_client", is_flag=True, help="Show only the client version.")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster_opener
 def version(open_cluster: Callable[[], Cluster], only_client: bool, output_format: str | None) -> None:
     """Show the client and cluster versions."""

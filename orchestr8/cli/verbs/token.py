@@ -24,6 +24,7 @@ from orchestr8.cli.display.output import format_duration
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.host.local_master import local_master_settings
+from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.errors import BadRequest, ConfigError, NotFound
 
 if TYPE_CHECKING:
@@ -146,22 +147,30 @@ def member_line(member: str, data_dir: Path | None, config: Path | None) -> str:
 
 
 @token.command("list")
+@output_option
 @with_cluster
-def list_(cluster: Cluster) -> None:
+def list_(cluster: Cluster, output_format: str | None) -> None:
     """List unused tokens and their expiry times."""
-    rows = []
-    for secret in cluster.api.get(cluster.find("secrets").path("kube-system")).get("items") or ():
-        if secret.get("type") == BOOTSTRAP_TOKEN_SECRET:
-            fields = [_field(secret, name) for name in ("token-id", "role", "uses", "expiration")]
-            rows.append([*fields[:3], fields[3][:16].replace("T", " ") + " UTC"])
-    if rows:
-        output.TextTable(["Id", "Role", "Uses left", "Until"]).show(rows)
+    fields = {"id": "token-id", "role": "role", "usesLeft": "uses", "expiration": "expiration"}
+    tokens = [
+        {key: _field(secret, name) for key, name in fields.items()}
+        for secret in cluster.api.get(cluster.find("secrets").path("kube-system")).get("items") or ()
+        if secret.get("type") == BOOTSTRAP_TOKEN_SECRET
+    ]
+    if output_format:
+        output.show_object({"items": tokens}, output_format)
+    elif tokens:
+        output.TextTable(["Id", "Role", "Uses left", "Until"]).show(
+            [each["id"], each["role"], each["usesLeft"], each["expiration"][:16].replace("T", " ") + " UTC"]
+            for each in tokens
+        )
     else:
         echo("No tokens found. Create one with `orchestr8 token create`.", err=True)
 
 
 @token.command()
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
+@ignored_yes_option
 @with_cluster
 def delete(cluster: Cluster, ids: tuple[str, ...]) -> None:
     """Delete tokens by ID or by their full text."""

@@ -17,6 +17,7 @@ from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure, failure, reporting_errors, require_root
 from orchestr8.cli.host import units
+from orchestr8.cli.options import yes_option
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import tree, versions
 from orchestr8.util.linux import require_linux
@@ -46,7 +47,7 @@ Examples (as root):
 @click.option(
     "--pods", "with_pods", is_flag=True, help="With --purge, also delete the pods and the images pulled for them."
 )
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
     """Remove the systemd units, or all of orchestr8, from this host."""
     with reporting_errors(api_hints=False):

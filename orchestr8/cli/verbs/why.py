@@ -15,6 +15,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.problem_list import print_problems
 from orchestr8.cli.display.wrapping import echo, terminal_width
 from orchestr8.cli.objects.selection import SelectionOptions
+from orchestr8.cli.options import output_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
@@ -42,7 +43,7 @@ Examples:
 """
 )
 @click.argument("what", metavar="KIND/NAME | NAME", shell_complete=complete_names("pods"))
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 @with_stale_option
 def why(cluster: Cluster, what: str, output_format: str | None) -> None:

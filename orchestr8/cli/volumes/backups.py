@@ -16,6 +16,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.options import output_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, run_with_progress
 from orchestr8.client.failures import from_status
@@ -53,7 +54,7 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
 
 @click.command()
 @_claim_argument
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @with_cluster
 def list_backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
     """List a claim's backups, oldest first.

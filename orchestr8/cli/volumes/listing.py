@@ -11,14 +11,16 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.options import output_option
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, VOLUMES_PATH
 from orchestr8.cli.volumes.trash import show_deleted
 from orchestr8.util.sizes import format_size
 
 
 @click.command("list")
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@output_option
 @click.option("--deleted", is_flag=True, help="List the deleted and replaced data in the nodes' trash.")
+@click.option("-A", "--all-namespaces", is_flag=True, expose_value=False, help="Include all namespaces; always on.")
 @with_cluster
 def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.

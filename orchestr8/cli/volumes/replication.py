@@ -12,11 +12,10 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.volumes.backups import note_left_out
 from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class, run_with_progress
 from orchestr8.errors import NotFound
-
-_YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
 @click.command(
@@ -28,7 +27,7 @@ Examples:
 )
 @CLAIM_ARGUMENT
 @click.option("--no-wait", is_flag=True, help="Do not wait until the second copy is complete.")
-@_YES
+@yes_option
 @with_cluster
 def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
     """Replicate a claim's data to a second node.
@@ -71,7 +70,7 @@ Examples:
 """
 )
 @CLAIM_ARGUMENT
-@_YES
+@yes_option
 @with_cluster
 def unprotect(cluster: Cluster, claim: str, yes: bool) -> None:
     """Stop replicating a claim's data.
@@ -106,7 +105,7 @@ Examples:
     "--accept-loss", is_flag=True, help="Continue from the chosen copy, and give up any writes that it lacks."
 )
 @click.option("--from", "node", default="", metavar="NODE", help="Node whose copy to keep; default: the surviving one.")
-@_YES
+@yes_option
 @with_cluster
 def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: bool) -> None:
     """Continue a replicated volume from an outdated copy.

@@ -14,6 +14,7 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.volumes.backups import note_left_out, warn_of_damage
 from orchestr8.cli.volumes.common import (
     CLAIM_ARGUMENT,
@@ -47,7 +48,7 @@ Examples:
     "--from", "source", metavar="SOURCE", help="`latest`, the ID of a backup or trash entry, or NAMESPACE/CLAIM[:ID]."
 )
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @timeout_option
 @with_cluster
 def restore(

@@ -15,6 +15,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS
 from orchestr8.cli.volumes.data_loss import describe_backup
 from orchestr8.errors import BadRequest, NotFound, Unavailable
@@ -50,7 +51,7 @@ Examples:
 @click.argument("names", nargs=-1, metavar="[ID | CLAIM]...")
 @click.option("--all", "everything", is_flag=True, help="Purge every entry, in all namespaces.")
 @click.option("--node", metavar="NODE", help="Purge only entries on this node.")
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @with_cluster
 def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str | None, yes: bool) -> None:
     """Permanently delete volume data from the trash.
