@@ -24,19 +24,19 @@ _RESERVED_NAMES = ("exec", "import", "set")  # Python keywords and builtins, who
 # --help section -> command -> (module in verbs/, summary)
 _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Everyday commands": {
-        "apply": ("apply", "Create or update objects from manifest files"),
-        "get": ("get", "List or show objects"),
-        "describe": ("describe", "Show the details and events of objects"),
+        "deploy": ("deploy", "Build a directory and serve it over HTTPS"),
+        "get": ("get", "List applications (`get apps`) or other objects"),
         "logs": ("logs", "Print container logs"),
+        "why": ("why", "Explain why an application is not working"),
+        "rollback": ("rollback", "Return to an earlier release or time"),
+        "status": ("status", "Show the cluster's masters, nodes and problems"),
+        "describe": ("describe", "Show the details and events of objects"),
         "exec": ("exec", "Run a command in a container"),
         "delete": ("delete", "Delete objects by name, label or file"),
-        "status": ("status", "Show the cluster's masters, nodes and problems"),
-        "why": ("why", "Explain why an application is not working"),
-        "rollback": ("rollback", "Return to an earlier version or time"),
         "dashboard": ("dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {
-        "deploy": ("deploy", "Build a directory and serve it over HTTPS"),
+        "apply": ("apply", "Create or update objects from manifest files"),
         "database": ("database", "Run PostgreSQL, MariaDB or Valkey with backups"),
         "run": ("run", "Run an image in a single pod"),
         "expose": ("expose", "Create a Service for a workload or pod"),
@@ -195,11 +195,12 @@ def _unknown_command_message(verb: str) -> str:
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
     epilog="""\b
 Get started on one host:
-  orchestr8 master init --worker      # Set up a cluster (as root)
-  orchestr8 example > web.yaml        # Write an example manifest
-  orchestr8 apply -f web.yaml --wait  # Deploy it
-  orchestr8 get pods -o wide          # List its pods
-  orchestr8 why POD                   # Find out why a pod is not running
+  orchestr8 master init --worker  # Set up a cluster (as root)
+  orchestr8 deploy ./shop         # Build a directory and release it
+  orchestr8 get apps              # List applications and their health
+  orchestr8 logs app/shop         # Read an application's logs
+  orchestr8 why app/shop          # Find out why it is not working
+  orchestr8 rollback app/shop     # Undo its last release
 
 Run `orchestr8 COMMAND --help` for a command's options and examples.""",
 )

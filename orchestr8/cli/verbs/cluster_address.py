@@ -104,7 +104,7 @@ def set_address(
     "unset-address",
     epilog="""\b
 Examples:
-  orchestr8 cluster unset-address                         # Release the address
+  orchestr8 cluster unset-address                         # Give up the address
   orchestr8 cluster unset-address --name old.example.org  # Remove only a name
 """,
 )

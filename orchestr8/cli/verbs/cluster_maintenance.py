@@ -81,7 +81,7 @@ def set_(
         except ValueError as error:
             raise click.BadParameter(str(error), param_hint="--timezone") from None
     if not leader_runs_drains(cluster):
-        message = "nothing was changed, because the masters run an earlier release, which has no maintenance window"
+        message = "nothing was changed, because the masters run an earlier version, which has no maintenance window"
         raise Failure(message, "finish the upgrade with `orchestr8 upgrade`", UNREACHABLE)
     given = {"window": text, "timeZone": timezone, "deleteEmptyDirData": delete_emptydir_data, "force": force}
     _write_settings(cluster, {name: value for name, value in given.items() if value is not None})

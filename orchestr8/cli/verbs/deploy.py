@@ -65,7 +65,7 @@ class _DirectoryOrUrl(click.Path):
     epilog="""\b
 Examples:
   orchestr8 deploy . --host shop.example.org  # Build it and serve HTTPS
-  orchestr8 deploy .                          # Roll out a new version
+  orchestr8 deploy .                          # Roll out a new release
   orchestr8 deploy . --host example.org --redirect www.example.org
   orchestr8 deploy . --env-file .env --volume /data:10Gi
   orchestr8 deploy . --release-command 'python manage.py migrate'
@@ -117,7 +117,7 @@ Examples:
 )
 @click.option("--rehearse/--no-rehearse", default=None, help="Try each release in a copy with the data first.")
 @click.option("--rehearse-path", multiple=True, metavar="URLPATH", help="Also request this page in a rehearsal.")
-@click.option("--ignore-rehearsal", is_flag=True, help="Release this version even if its rehearsal fails.")
+@click.option("--ignore-rehearsal", is_flag=True, help="Roll out this release even if its rehearsal fails.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option(

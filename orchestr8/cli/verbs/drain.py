@@ -158,7 +158,7 @@ def drain(
         _drain(cluster, items, pod_selector, removal, sender)
     elif not is_supported:
         raise Failure(
-            "nothing was changed, because the masters run an earlier release, which cannot reboot hosts by itself",
+            "nothing was changed, because the masters run an earlier version, which cannot reboot hosts by itself",
             "finish the upgrade with `orchestr8 upgrade`, or drain without --reboot, reboot the host and uncordon it",
             UNREACHABLE,
         )

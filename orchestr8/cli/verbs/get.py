@@ -31,7 +31,7 @@ _SCALE = {unit: 1000**power for power, unit in enumerate(("n", "u", "m", "", "k"
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 get apps -A                # List applications, with URL, version and health
+  orchestr8 get apps -A                # List applications, with their URL and health
   orchestr8 get pods                   # List pods in the current namespace
   orchestr8 get pods -A -o wide        # List pods in all namespaces, with node and IP
   orchestr8 get deploy,svc -l app=web  # List several kinds by label

@@ -56,7 +56,7 @@ def label(cluster: Cluster, words: tuple[str, ...], **options: Any) -> None:
     epilog="""\b
 Examples:
   # Record a change cause for `rollout history`
-  orchestr8 annotate deploy/web kubernetes.io/change-cause='version 2'
+  orchestr8 annotate deploy/web kubernetes.io/change-cause='fix login'
   # Remove an annotation
   orchestr8 annotate sc local storageclass.kubernetes.io/is-default-class-
 """

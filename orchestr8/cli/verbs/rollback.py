@@ -43,7 +43,7 @@ Examples:
 def rollback(
     cluster: Cluster, what: tuple[str, ...], to_revision: int | None, with_data: bool, at: str | None, **options: Any
 ) -> None:
-    """Return to an earlier version or time.
+    """Return to an earlier release or time.
 
     --at rewinds an application, even a deleted one, to a second of the last seven days: its image, variables, Secrets
     and other objects, and PostgreSQL. Files come from the nearest earlier snapshot, usually at most five minutes

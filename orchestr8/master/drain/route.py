@@ -59,7 +59,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             raise NotFound(f"nothing was changed, because {hosts.manual_reboot_advice(others)}")
     nodes = [_find_node(deps, call, name) for name in options.nodes]
     if not is_supported:
-        raise OlderMasters("nothing was changed, because the leader runs an earlier release: orchestr8 upgrade")
+        raise OlderMasters("nothing was changed, because the leader runs an earlier version: orchestr8 upgrade")
 
     def check() -> None:
         # Otherwise one node could use up the limit on unfinished drains.

@@ -405,7 +405,7 @@ async def _note_retry(run: OperationRun, error: Orchestr8Error) -> None:
 def _untrusted(view: View, operation: Operation) -> Orchestr8Error | None:
     if not is_sealed(view, operation):
         return Forbidden(
-            "the operation was written through a master of an earlier release, which does not record its requester: "
+            "the operation was written through a master of an earlier version, which does not record its requester: "
             "finish the upgrade, and create the operation again"
         )
     if predates_restore(view, operation.status.revision):

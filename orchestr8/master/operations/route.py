@@ -217,7 +217,7 @@ async def _follow(
         elif not operation.is_automatic and now - changed_at >= _STALL_SECONDS:
             raise OutcomeUnknown(
                 f"no leader has worked on operation {operation.name} for {_STALL_SECONDS:.0f} s. It continues once a "
-                "master of this release leads: see `orchestr8 status`"
+                "master of this version leads: see `orchestr8 status`"
             )
         if sent_at is None or now - sent_at >= _LINE_SECONDS:
             await send(msgspec.json.encode(_progress_line(operation) | {"isNew": is_new}) + b"\n")
@@ -244,7 +244,7 @@ async def _withdraw(deps: FeatureDeps, operation: Operation) -> None:
         raise OutcomeUnknown(f"operation {operation.name} has not started yet, but still may: {error}") from error
     raise OlderMasters(
         f"the leader did not start the operation within {_START_SECONDS:.0f} s, so nothing was changed. A leader of an "
-        "earlier release does not run operations: finish the upgrade with `orchestr8 upgrade`, and try again"
+        "earlier version does not run operations: finish the upgrade with `orchestr8 upgrade`, and try again"
     )
 
 

@@ -29,7 +29,7 @@ def subcommands(name: str) -> dict[str, click.Command]:
 
 def test_everyday_commands_come_first_and_aliases_last():
     first, *_, last = help_sections().items()
-    assert first[0] == "Everyday commands" and first[1][:5] == ["apply", "get", "describe", "logs", "exec"]
+    assert first[0] == "Everyday commands" and first[1][:5] == ["deploy", "get", "logs", "why", "rollback"]
     assert last == ("Aliases", ["cert"])
 
 

@@ -47,8 +47,8 @@ def test_a_volume_stays_protected_during_an_upgrade_and_is_then_converted(releas
         def explain() -> str:
             return " ".join(cluster.cli("why", f"pvc/{workload.claim}", check=False).split())
 
-        until("the old layout is reported", lambda: "layout of an earlier release" in explain())
+        until("the old layout is reported", lambda: "layout of an earlier version" in explain())
         cluster.cli("volume", "move", workload.claim, "--convert", "--stop-pods")
         workload.checker.wait_for_writes(replacing=instance)
         workload.verify_both_copies()
-        until("the warning is gone", lambda: "layout of an earlier release" not in explain())
+        until("the warning is gone", lambda: "layout of an earlier version" not in explain())

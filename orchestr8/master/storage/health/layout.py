@@ -1,4 +1,4 @@
-"""Report the volumes of an earlier release, which may not hold their size. Pure."""
+"""Report the volumes of an earlier version, which may not hold their size. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def layout_warning(view: View, claimed: ClaimedVolume) -> Problem | None:
         remark += "; snapshots stay with the old copy, in the trash"
     return Problem(
         reason="VolumeLayoutOutdated",
-        cause=f"its volume has the layout of an earlier release, so {risk}",
+        cause=f"its volume has the layout of an earlier version, so {risk}",
         hurts=claimed.subject,
         remedy=f"orchestr8 volume move {claimed.arguments} --convert --stop-pods  # {remark}",
         lasting=True,

@@ -241,7 +241,7 @@ async def test_operation_written_through_an_earlier_master_is_not_trusted(world,
     forged = Operation.new(ObjectMeta(name="a", namespace="default", uid="a"), OperationSpec("Restore", "data", LATEST))
     forged = forged.with_status(requester=OperationRequester("ann", ("system:masters",)), revision=world.store.revision)
     world.store.commit(Txn("", (), (put(forged.obj),)))
-    assert "earlier release" in (await outcome(world)).message
+    assert "earlier version" in (await outcome(world)).message
 
     await start_slow_restore(world)
     running = world.operations[1].obj
