@@ -14,6 +14,7 @@ A POST returns {upgrade, obstacles, byHand}. If there is an obstacle, or with ``
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import msgspec
@@ -52,25 +53,18 @@ class _Params(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_
     ignore_replication: bool = False
 
 
+@dataclass(frozen=True, eq=False)
 class UpgradeHandler:
     """Handles upgrade requests. If ``backups`` is None, no backup is created before an upgrade."""
 
-    def __init__(
-        self,
-        store: ReplicatedStore,
-        hosts: ClusterHosts,
-        backups: BackupManager | None,
-        names: NameGenerator,
-        clock: Clock,
-    ) -> None:
-        self._store = store
-        self._hosts = hosts
-        self._backups = backups
-        self._names = names
-        self._clock = clock
+    store: ReplicatedStore
+    hosts: ClusterHosts
+    backups: BackupManager | None
+    names: NameGenerator
+    clock: Clock
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
-        if not is_admin(call.identity, self._store.view()):
+        if not is_admin(call.identity, self.store.view()):
             raise Forbidden(f'User "{call.identity.user}" may not upgrade the cluster: only its administrators may')
         return json_response(await self._answer(call.request, call.rest))
 
@@ -80,15 +74,15 @@ class UpgradeHandler:
                 last, _ = await self._last()
                 return {"upgrade": last and record.as_json(last)}
             case "GET", ["hosts"]:
-                observation = await self._hosts.observe()
+                observation = await self.hosts.observe()
                 return {"obstacles": checks.by_hand_obstacles(observation), "byHand": checks.by_hand(observation)}
             case "PUT", ["file"]:
-                _reject_if_busy(record.read(self._store.view())[0])
-                await self._hosts.own.answer(_parse_chunk(request))
+                _reject_if_busy(record.read(self.store.view())[0])
+                await self.hosts.own.answer(_parse_chunk(request))
                 return {}
             case "DELETE", ["file"]:
                 _reject_if_busy((await self._last())[0])
-                await self._hosts.own.discard()
+                await self.hosts.own.discard()
                 return {}
             case "POST", ["start"]:
                 return await self._start(request.json(_Params))
@@ -99,16 +93,16 @@ class UpgradeHandler:
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _last(self) -> tuple[Upgrade | None, int]:
-        await self._store.read_barrier()
-        return record.read(self._store.view())
+        await self.store.read_barrier()
+        return record.read(self.store.view())
 
     async def _start(self, params: _Params) -> dict[str, Any]:
         if params.version is None:
             raise BadRequest("version is required: specify the version of the uploaded file")
         last, revision = await self._last()
         _reject_if_busy(last)
-        manifest = await self._hosts.own.verify(params.version)
-        observation = await self._hosts.observe()
+        manifest = await self.hosts.own.verify(params.version)
+        observation = await self.hosts.observe()
         oldest = checks.oldest_version(observation)
         upgrade = Upgrade(
             id="",
@@ -117,7 +111,7 @@ class UpgradeHandler:
             old_level=kinds.LEVEL,
             old_can_isolate=oldest == observation.leader_version,
             old_can_pin=oldest == observation.leader_version,
-            started_at=to_seconds(self._clock.now()),
+            started_at=to_seconds(self.clock.now()),
             workers_at_once=_WORKERS_AT_ONCE,
             timeout_seconds=_TIMEOUT_SECONDS,
         )
@@ -141,11 +135,11 @@ class UpgradeHandler:
             return await self._change_running(ignore_replication=True)
         _reject_if_busy(last)
         if back and not last.rollback:
-            now = to_seconds(self._clock.now())
+            now = to_seconds(self.clock.now())
             last = replace(last, rollback=True, version=last.from_version, from_version=last.version, started_at=now)
-        observation = await self._hosts.observe()
+        observation = await self.hosts.observe()
         upgrade = self._plan(last, params, observation)
-        isolated = {each.metadata.namespace for each in isolating_policies(self._store.view())}
+        isolated = {each.metadata.namespace for each in isolating_policies(self.store.view())}
         obstacles = [*checks.continuing_obstacles(upgrade, observation), *checks.isolation_obstacles(upgrade, isolated)]
         return await self._begin(upgrade, revision, params, observation, obstacles)
 
@@ -165,7 +159,7 @@ class UpgradeHandler:
     def _plan(self, upgrade: Upgrade, params: _Params, observation: Observation) -> Upgrade:
         upgrade = replace(
             upgrade,
-            id=self._names.uid(),
+            id=self.names.uid(),
             message="",
             pause_after=params.pause_after,
             workers_at_once=params.workers_at_once or upgrade.workers_at_once,
@@ -181,8 +175,8 @@ class UpgradeHandler:
         # Do not record an upgrade that changes no host, because that would only overwrite the rollback target.
         is_no_op = upgrade.version == upgrade.from_version and not upgrade.having(WAITING, AWAY)
         if not (obstacles or params.dry_run or is_no_op):
-            if params.version is not None and upgrade.having(WAITING) and self._backups is not None:
-                created = await self._backups.create("before upgrade")
+            if params.version is not None and upgrade.having(WAITING) and self.backups is not None:
+                created = await self.backups.create("before upgrade")
                 upgrade = replace(upgrade, backup=upgrade.backup or created.name)
             await self._write(upgrade, revision)
         return {
@@ -193,7 +187,7 @@ class UpgradeHandler:
         }
 
     async def _write(self, upgrade: Upgrade, revision: int) -> None:
-        await self._store.propose(record.write(self._store.view(), upgrade, revision, self._names.uid()))
+        await self.store.propose(record.write(self.store.view(), upgrade, revision, self.names.uid()))
 
 
 def _answer(upgrade: Upgrade) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 import msgspec
 
@@ -213,24 +214,16 @@ def _pod_files(container: Container, observed: ObservedPod) -> list[Mount]:
 ShowProgress = Callable[[str, str], None]  # sets (container, text) as the container's waiting message
 
 
+@dataclass(frozen=True, eq=False)
 class ImageStep:
     """Ensures that a container's images are on the node."""
 
-    def __init__(
-        self,
-        images: ImageManager,
-        store: ImageStore,
-        assignments: Callable[[], Assignments],
-        clock: Clock,
-        record_event: RecordPodEvent,
-        show: ShowProgress,
-    ) -> None:
-        self._images = images
-        self._store = store
-        self._assignments = assignments
-        self._clock = clock
-        self._record_event = record_event
-        self._show = show
+    images: ImageManager
+    store: ImageStore
+    assignments: Callable[[], Assignments]
+    clock: Clock
+    record_event: RecordPodEvent
+    show: ShowProgress
 
     async def ensure(self, pod: Pod, step: decision.EnsureImage, observed: ObservedPod) -> ObservedChange:
         name = step.container
@@ -252,12 +245,12 @@ class ImageStep:
         if not is_optional or await self._is_present(step.image):
             if (problem := await self._ensure(pod, name, step.image, step.policy, had_it=False)) is not None:
                 return problem
-            if (image := await self._images.find(step.image)) is not None:
+            if (image := await self.images.find(step.image)) is not None:
                 digests = (each.partition("@")[2] for each in image.names)
                 ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
-                check = await self._store.health_check(image)
+                check = await self.store.health_check(image)
                 is_ambiguous = step.policy == "Always" and len(ids) > 2 and "@" not in step.image  # multi-architecture
-                newest = is_ambiguous and await resolve_for_pod(self._store, self._assignments(), pod, step.image)
+                newest = is_ambiguous and await resolve_for_pod(self.store, self.assignments(), pod, step.image)
                 report = inspection.ImageReport(
                     ids=ids[:_REPORTED_MAX],
                     volumes=image.volumes[:_REPORTED_MAX],
@@ -271,35 +264,35 @@ class ImageStep:
 
     async def _is_present(self, image: str) -> bool:
         try:
-            return await self._images.find(image) is not None
+            return await self.images.find(image) is not None
         except InvalidImageName:
             return False
 
     async def _ensure(self, pod: Pod, name: str, image: str, policy: str, had_it: bool) -> ObservedChange | None:
         """Ensure that one image is present. Return the problem, or None on success."""
         try:
-            secrets = self._assignments().pull_secrets(pod)
-            if await self._images.ensure(image, policy, secrets, pod.metadata.namespace, had_it=had_it) == "here":
+            secrets = self.assignments().pull_secrets(pod)
+            if await self.images.ensure(image, policy, secrets, pod.metadata.namespace, had_it=had_it) == "here":
                 message = f'Container image "{image}" already present on machine'
             else:
                 message = await self._pull(pod, name, image, policy)
         except InvalidImageName as error:
-            self._record_event(pod, "Warning", "InspectFailed", error.message, name)
+            self.record_event(pod, "Warning", "InspectFailed", error.message, name)
             return self._record_problem(name, image, "InvalidImageName", error.message)
         except ImageNeverPulled as error:
-            self._record_event(pod, "Warning", "ErrImageNeverPull", error.message, name)
+            self.record_event(pod, "Warning", "ErrImageNeverPull", error.message, name)
             return self._record_problem(name, image, "ErrImageNeverPull", error.message)
         except ImagePullFailed as error:
-            self._record_event(pod, "Warning", "Failed", f'Failed to pull image "{image}": {error.message}', name)
-            self._record_event(pod, "Warning", "Failed", "Error: ErrImagePull", name)
+            self.record_event(pod, "Warning", "Failed", f'Failed to pull image "{image}": {error.message}', name)
+            self.record_event(pod, "Warning", "Failed", "Error: ErrImagePull", name)
             return self._record_problem(name, image, "ErrImagePull", error.message)
-        self._record_event(pod, "Normal", "Pulled", message, name)
+        self.record_event(pod, "Normal", "Pulled", message, name)
         return None
 
     async def _pull(self, pod: Pod, name: str, image: str, policy: str) -> str:
         """Pull an image and return the message for the Pulled event."""
-        clock = self._clock
-        self._record_event(pod, "Normal", "Pulling", f'Pulling image "{image}"', name)
+        clock = self.clock
+        self.record_event(pod, "Normal", "Pulling", f'Pulling image "{image}"', name)
         started_at = clock.monotonic_seconds()
         shown = started_at - PROGRESS_SECONDS / 2
         next_event_at = started_at + _FIRST_EVENT_SECONDS
@@ -310,14 +303,14 @@ class ImageStep:
             if not text or now - shown < PROGRESS_SECONDS:
                 return
             shown = now
-            self._show(name, f"Pulling {image}: {text}")
+            self.show(name, f"Pulling {image}: {text}")
             if now >= next_event_at:
                 next_event_at = now + 2 * (now - started_at)
-                self._record_event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
+                self.record_event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
 
-        secrets = self._assignments().pull_secrets(pod)
+        secrets = self.assignments().pull_secrets(pod)
         self._warn_missing_secrets(pod, name, secrets)
-        pulled = await self._images.pull(image, policy, secrets, on_progress, pod.metadata.namespace)
+        pulled = await self.images.pull(image, policy, secrets, on_progress, pod.metadata.namespace)
         took = clock.monotonic_seconds() - started_at
         return (
             f'Successfully pulled image "{image}" in {pulled.seconds:.3f}s ({took:.3f}s including waiting).'
@@ -332,10 +325,10 @@ class ImageStep:
                 f"Unable to retrieve some image pull secrets ({', '.join(missing)});"
                 " attempting to pull the image may not succeed."
             )
-            self._record_event(pod, "Warning", "FailedToRetrieveImagePullSecret", message, container)
+            self.record_event(pod, "Warning", "FailedToRetrieveImagePullSecret", message, container)
 
     def _record_problem(self, name: str, image: str, reason: str, message: str) -> ObservedChange:
-        seconds = self._clock.monotonic_seconds()
+        seconds = self.clock.monotonic_seconds()
 
         def change(now: ObservedPod) -> ObservedPod:
             problem = backoff.retry(now.problems.get(name), reason, message, seconds)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 
 import trio
 
@@ -56,20 +57,13 @@ def pod_stream_service(
     )
 
 
+@dataclass(frozen=True, eq=False)
 class _PodStreams:
-    def __init__(
-        self,
-        runtime: Runtime,
-        network: PodNetwork,
-        tasks: Mapping[str, PodTask],
-        clock: Clock,
-        wait_for_adoption: Callable[[], Awaitable[None]],
-    ) -> None:
-        self._runtime = runtime
-        self._network = network
-        self._tasks = tasks
-        self._clock = clock
-        self._wait_for_adoption = wait_for_adoption
+    runtime: Runtime
+    network: PodNetwork
+    tasks: Mapping[str, PodTask]
+    clock: Clock
+    wait_for_adoption: Callable[[], Awaitable[None]]
 
     async def logs(self, request: worker_rpc.LogParams, stream: ReplyStream[bytes]) -> None:
         state = await self._find_attempt(
@@ -83,11 +77,11 @@ class _PodStreams:
             limit_bytes=request.get("limit_bytes"),
         )
         try:
-            async with self._runtime.logs(state.id, options) as chunks:
+            async with self.runtime.logs(state.id, options) as chunks:
                 async for chunk in chunks:
                     await stream.send(chunk)
         except (ContainerNotFound, RuntimeFailed) as error:  # Podman reports various errors during a removal
-            task = self._tasks.get(request["uid"])
+            task = self.tasks.get(request["uid"])
             if isinstance(error, RuntimeFailed) and task is not None and not task.is_terminating:
                 raise
             raise NotFound(f"container {state.name!r} has just been removed") from error
@@ -98,7 +92,7 @@ class _PodStreams:
             raise BadRequest(f"container {state.name!r} is not running")
         spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin)
         try:
-            async with self._runtime.exec(state.id, spec) as session, trio.open_nursery() as nursery:
+            async with self.runtime.exec(state.id, spec) as session, trio.open_nursery() as nursery:
                 nursery.start_soon(_forward_input, session, stream)
                 await _forward_output(session, stream, request)
                 code = await session.exit_code()
@@ -115,7 +109,7 @@ class _PodStreams:
         the container's stdin too.
         """
         state = await self._find_attempt(request.uid, request.container, previous=False)
-        container = find_container(self._tasks[request.uid].pod, state.name)
+        container = find_container(self.tasks[request.uid].pod, state.name)
         assert container is not None  # checked by _find_attempt
         if state.phase is not ContainerPhase.RUNNING:
             raise BadRequest(f"container {state.name!r} is not running")
@@ -125,7 +119,7 @@ class _PodStreams:
             stdin_once=bool(container.stdin_once),
         )
         try:
-            async with self._runtime.attach(state.id, spec) as session, trio.open_nursery() as nursery:
+            async with self.runtime.attach(state.id, spec) as session, trio.open_nursery() as nursery:
                 detaches = spec.stdin and (spec.tty or not spec.stdin_once)
                 nursery.start_soon(_forward_input, session, stream, nursery.cancel_scope if detaches else None)
                 await _forward_output(session, stream, request)
@@ -136,13 +130,13 @@ class _PodStreams:
 
     async def port_forward(self, request: worker_rpc.ForwardParams, stream: TypedStream[bytes, bytes]) -> None:
         """Forward one connection as raw byte messages. The stream finishes when the pod closes its side."""
-        await self._wait_for_adoption()
-        task = self._tasks.get(request.uid)
+        await self.wait_for_adoption()
+        task = self.tasks.get(request.uid)
         sandbox = task.observed.sandbox if task is not None else None
         if sandbox is None or not sandbox.netns:
             raise NotFound(f"no running pod with uid {request.uid} on this node")
         try:
-            connection = await self._network.dial(sandbox.netns, request.port, request.address or "")
+            connection = await self.network.dial(sandbox.netns, request.port, request.address or "")
         except (PodPortRefused, NetworkFailed) as error:
             raise Unavailable(error.message) from error
         async with connection, trio.open_nursery() as nursery:
@@ -155,8 +149,8 @@ class _PodStreams:
             nursery.cancel_scope.cancel()
 
     async def _find_attempt(self, uid: str, container: str, *, previous: bool) -> RuntimeContainer:
-        await self._wait_for_adoption()
-        task = self._tasks.get(uid)
+        await self.wait_for_adoption()
+        task = self.tasks.get(uid)
         if task is None:
             raise NotFound(f"no pod with uid {uid} on this node")
         name = container or task.pod.spec.containers[0].name
@@ -182,7 +176,7 @@ class _PodStreams:
             except ValueError as error:
                 raise BadRequest(f"sinceTime {since_time!r} is not a time such as 2024-01-31T12:00:00Z") from error
         if (seconds := request.get("since_seconds")) is not None:
-            return self._clock.now() - dt.timedelta(seconds=seconds)
+            return self.clock.now() - dt.timedelta(seconds=seconds)
         return None
 
 
