@@ -13,8 +13,6 @@ import datetime as dt
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import yaml
-
 from orchestr8.config import MasterSettings
 from orchestr8.errors import BadRequest
 from orchestr8.pki import ca, certificates, files
@@ -23,19 +21,6 @@ from orchestr8.util.names import host_port
 EXTENSION = "orchestr8.io/servers"
 NAME = "orchestr8"
 _ALL_ADDRESSES = ("0.0.0.0", "::", "")  # these include localhost
-
-
-def render(
-    authority: ca.Authority,
-    subject: certificates.CertificateSubject,
-    servers: Sequence[str],
-    now: dt.datetime,
-    *,
-    cluster: str = NAME,
-) -> str:
-    """Return YAML for ``subject``, with a new key. ``servers`` are ``https://host:6443`` of every master."""
-    text: str = yaml.safe_dump(document(authority, subject, servers, now, cluster=cluster), sort_keys=False)
-    return text
 
 
 def document(
@@ -49,6 +34,7 @@ def document(
 ) -> dict[str, Any]:
     """Return a kubeconfig with one cluster, one user and one context, which is the current context.
 
+    The user gets a new key. ``servers`` are ``https://host:6443`` of every master.
     ``trusted_pem`` is the bundle of server CAs, if it differs from ``authority``.
     """
     if not servers:

@@ -18,8 +18,9 @@ from pathlib import Path
 from types import TracebackType
 
 from orchestr8.client import access
-from orchestr8.pki import ca, certificates, files, kubeconfig
+from orchestr8.pki import ca, certificates, files
 from tests.cluster.api import Api, until
+from tests.support.kubeconfigs import render_kubeconfig
 from tests.support.ports import free_port
 
 PROGRAM = Path(__file__).resolve().parents[2] / ".tmp" / "kubernetes-server" / "bin" / "kube-apiserver"
@@ -141,7 +142,7 @@ class Server:
         files.save_identity(
             self._directory, files.TlsIdentity(authority.certificate_pem, certificate, ca.key_to_pem(key))
         )
-        self.kubeconfig.write_text(kubeconfig.render(authority, certificates.admin(), [self.url], now))
+        self.kubeconfig.write_text(render_kubeconfig(authority, certificates.admin(), [self.url], now))
         (self._directory / "tokens.csv").write_text(f"{TOKEN},kubernetes-admin,1,{certificates.ADMINS}\n")
 
     def _run(self, program: str, *arguments: str) -> None:

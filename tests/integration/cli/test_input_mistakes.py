@@ -10,12 +10,13 @@ import pytest
 import trio
 
 from orchestr8.errors import ConfigError
-from orchestr8.pki import ca, certificates, files, kubeconfig
+from orchestr8.pki import ca, certificates, files
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.rpc.network import listen
 from orchestr8.worker import requirements
 from tests.support.cli import api_server
 from tests.support.cli.host_verbs import certificate_service_of, first, run
+from tests.support.kubeconfigs import render_kubeconfig
 from tests.support.pki.identities import identity, today
 from tests.support.ports import free_port
 
@@ -126,7 +127,7 @@ def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
         joining = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     monkeypatch.setattr(api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), tomorrow))
     with api_server.serving(api) as url:
-        (tmp_path / "k").write_text(kubeconfig.render(authority, certificates.admin(), [url], today()))
+        (tmp_path / "k").write_text(render_kubeconfig(authority, certificates.admin(), [url], today()))
         asking = run("get", "pods", "--kubeconfig", tmp_path / "k")
     for result in (joining, asking):
         assert result.exit_code == 5
@@ -137,7 +138,7 @@ def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
 
 def test_expired_kubeconfig_error_shows_the_expiry(api, tmp_path):
     with api_server.serving(api) as url:
-        old = kubeconfig.render(api_server.AUTHORITY, certificates.admin(), [url], today() - 400 * DAY)
+        old = render_kubeconfig(api_server.AUTHORITY, certificates.admin(), [url], today() - 400 * DAY)
         (tmp_path / "k").write_text(old)
         result = run("get", "pods", "--kubeconfig", tmp_path / "k")
     assert result.exit_code == 5

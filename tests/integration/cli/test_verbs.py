@@ -16,6 +16,7 @@ from tests import ROOT
 from tests.support.cli.api_server import status
 from tests.support.cli.fixtures import write_kubeconfig
 from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
+from tests.support.kubeconfigs import render_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 
@@ -206,11 +207,11 @@ def test_unreachable_master_is_skipped(cli, two_pods):
 
 def test_no_request_is_sent_to_a_server_of_another_cluster(cli, api):
     from orchestr8.client.access import load
-    from orchestr8.pki import ca, certificates, kubeconfig
+    from orchestr8.pki import ca, certificates
     from tests.support.cli.api_server import NOW
 
     (server,) = load([cli.kubeconfig]).servers
-    cli.kubeconfig.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), [server], NOW))
+    cli.kubeconfig.write_text(render_kubeconfig(ca.create(NOW), certificates.admin(), [server], NOW))
     result = cli("get pods")
     assert result.exit_code == 5
     assert "is not this kubeconfig's cluster" in result.stderr

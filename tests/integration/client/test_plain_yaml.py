@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 
 from orchestr8.client import plain_yaml
 from orchestr8.manifests import yaml_values
-from orchestr8.pki import ca, certificates, kubeconfig
+from orchestr8.pki import ca, certificates
 from tests.cluster.cluster import KUBECTL
+from tests.support.kubeconfigs import render_kubeconfig
 from tests.support.pki.identities import NOW
 
 _WORDS = [
@@ -54,7 +55,7 @@ def _by_the_library(text):
 
 def test_kubeconfigs_written_by_us_or_kubectl_use_the_fast_path(tmp_path):
     file = tmp_path / "config"
-    file.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), ["https://a:1", "https://b:1"], NOW))
+    file.write_text(render_kubeconfig(ca.create(NOW), certificates.admin(), ["https://a:1", "https://b:1"], NOW))
     ours = file.read_text()
     change = [KUBECTL, f"--kubeconfig={file}", "config", "set-context", "--current", "--namespace=shop"]
     subprocess.run(change, check=True, capture_output=True)

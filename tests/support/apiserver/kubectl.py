@@ -14,11 +14,12 @@ from pathlib import Path
 import trio
 
 from orchestr8.master.apiserver.server import serve_api
-from orchestr8.pki import ca, certificates, kubeconfig, tls_contexts
+from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.certificates import CertificateSubject
 from orchestr8.pki.files import TlsIdentity
 from tests.support.apiserver.local_api import Api
 from tests.support.go import QUICK_START
+from tests.support.kubeconfigs import render_kubeconfig
 
 _HOST = "127.0.0.1"
 _KUBECTL = str(Path(sys.executable).with_name("kubectl"))
@@ -72,7 +73,7 @@ class Kubectl:
         subject = who or certificates.admin()
         config = self._directory / f"{subject.name.replace('/', '_')}.kubeconfig"
         if not config.exists():
-            config.write_text(kubeconfig.render(self.authority, subject, [self._server], dt.datetime.now(dt.UTC)))
+            config.write_text(render_kubeconfig(self.authority, subject, [self._server], dt.datetime.now(dt.UTC)))
         return config
 
     def _command(self, who: CertificateSubject, words: Sequence[str]) -> list[str]:

@@ -9,8 +9,9 @@ import pytest
 from click.testing import CliRunner, Result
 
 from orchestr8.cli.main import main
-from orchestr8.pki import certificates, kubeconfig
+from orchestr8.pki import certificates
 from tests.support.cli import api_server
+from tests.support.kubeconfigs import render_kubeconfig
 
 
 @dataclass
@@ -32,7 +33,7 @@ class Cli:
 
 
 def write_kubeconfig(path: Path, servers: list[str]) -> Path:
-    path.write_text(kubeconfig.render(api_server.AUTHORITY, certificates.admin(), servers, api_server.NOW))
+    path.write_text(render_kubeconfig(api_server.AUTHORITY, certificates.admin(), servers, api_server.NOW))
     return path
 
 

@@ -9,6 +9,7 @@ import yaml
 from orchestr8.client.access import EXTENSION, load, ssl_context
 from orchestr8.errors import ConfigError
 from orchestr8.pki import ca, certificates, kubeconfig
+from tests.support.kubeconfigs import render_kubeconfig
 from tests.support.pki.identities import NOW
 
 
@@ -28,7 +29,7 @@ def test_client_loads_the_kubeconfig_that_a_master_writes(tmp_path):
     authority = ca.create(NOW)
     servers = ["https://10.0.0.1:6443", "https://10.0.0.2:6443"]
     path = tmp_path / "config"
-    path.write_text(kubeconfig.render(authority, certificates.admin(), servers, NOW))
+    path.write_text(render_kubeconfig(authority, certificates.admin(), servers, NOW))
     access = load([path])
     assert access.servers == tuple(servers)
     assert access.ca_pem == authority.certificate_pem

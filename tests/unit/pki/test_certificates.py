@@ -13,6 +13,7 @@ from orchestr8.pki import bearer_tokens, ca, certificates, kubeconfig, tls_conte
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.files import load_authority, load_identity, save_authority, save_identity, write_private
 from orchestr8.pki.join import due_at, is_out_of_date, master_identity
+from tests.support.kubeconfigs import render_kubeconfig
 from tests.support.pki.identities import NOW, identity
 
 AUTHORITY = ca.create(NOW)
@@ -229,7 +230,7 @@ def test_token_with_algorithm_none_is_rejected():
 
 def test_kubeconfig_lists_every_master_and_has_the_admin_certificate():
     servers = ["https://10.0.0.1:6443", "https://10.0.0.2:6443"]
-    document = yaml.safe_load(kubeconfig.render(AUTHORITY, certificates.admin(), servers, NOW))
+    document = yaml.safe_load(render_kubeconfig(AUTHORITY, certificates.admin(), servers, NOW))
     cluster = document["clusters"][0]["cluster"]
     assert cluster["server"] == servers[0]
     assert cluster["extensions"] == [{"name": kubeconfig.EXTENSION, "extension": {"servers": servers}}]

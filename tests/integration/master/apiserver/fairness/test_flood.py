@@ -19,9 +19,10 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.client import access
-from orchestr8.pki import files, kubeconfig
+from orchestr8.pki import files
 from orchestr8.pki.certificates import ADMINS, CertificateSubject
 from tests.cluster.api import QUICK_CURVE
+from tests.support.kubeconfigs import render_kubeconfig
 
 ORCHESTR8 = str(Path(sys.executable).with_name("orchestr8"))
 HOST = f"127.{64 + os.getpid() // 65536 % 64}.{os.getpid() // 256 % 256}.{os.getpid() % 256 or 1}"
@@ -71,7 +72,7 @@ class Client:
         assert authority is not None
         file = directory / f"{user}.kubeconfig"
         file.write_text(
-            kubeconfig.render(
+            render_kubeconfig(
                 authority, CertificateSubject(user, ADMINS), [f"https://{HOST}:6443"], dt.datetime.now(dt.UTC)
             )
         )

@@ -12,10 +12,11 @@ from pathlib import Path
 import trio
 
 from orchestr8.master.apiserver.server import serve_api
-from orchestr8.pki import ca, certificates, kubeconfig, tls_contexts
+from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.versions.crontabs import GROUP, control, crontab, definition, version
+from tests.support.kubeconfigs import render_kubeconfig
 
 HOST = "127.0.0.1"
 KUBECTL = Path(sys.executable).parent / "kubectl"
@@ -54,7 +55,7 @@ async def kubectl_of(api: Api, home: Path) -> AsyncIterator[Kubectl]:
 
         _, port = await nursery.start(serve)
         (home / "config").write_text(
-            kubeconfig.render(authority, certificates.admin(), [f"https://{HOST}:{port}"], now)
+            render_kubeconfig(authority, certificates.admin(), [f"https://{HOST}:{port}"], now)
         )
         yield Kubectl(home)
         stopping.set()
