@@ -582,7 +582,9 @@ def test_a_token_is_stored_as_a_hash_and_printed_once(cli, api):
     assert token.secret not in json.dumps(kept)
     assert base64.b64decode(kept["data"]["secret-sha256"]).decode() == join_tokens.secret_sha256(token.secret)
     assert cli.ok("token list").splitlines()[1].split()[:3] == [token.id, "worker", "2"]
-    cli.ok(f"token delete {token.text()}")
+    (listed,) = json.loads(cli.ok("token list -o json"))["items"]
+    assert listed.pop("expiration") and listed == {"id": token.id, "role": "worker", "usesLeft": "2"}
+    cli.ok(f"token delete {token.text()} --yes")
     assert api.objects == {}
 
 

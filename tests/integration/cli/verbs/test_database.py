@@ -38,6 +38,13 @@ def state(cli: Cli) -> list[object]:
     return [(each["metadata"]["uid"], each.get("spec"), each.get("data")) for each in items]
 
 
+def test_list_as_json(admin: Cli) -> None:
+    listed = {each["name"]: each for each in json.loads(admin.ok("database list -o json"))["items"]}
+    assert (listed["db"]["namespace"], listed["db"]["claim"]) == ("default", "db-postgres17")
+    assert "db-postgres17" in admin.ok("database list")
+    assert json.loads(admin.ok("database list -n kube-system -o json")) == {"items": []}
+
+
 @pytest.mark.parametrize(
     ("line", "code", "text"),
     [

@@ -123,6 +123,7 @@ def test_challenge_can_be_delegated_to_another_zone(dns_lab: DnsLab) -> None:
     before = dns_lab.configuration()
     assert "at delegated.home.test" in dns_lab.cli.ok(f"{SET} delegated.locked.test {RFC2136}", TSIG_SECRET)
     assert "delegated.locked.test" in dns_lab.cli.ok("certificate dns list")
+    assert "domain: delegated.locked.test" in dns_lab.cli.ok("certificate dns list -o yaml")
     dns_lab.cli.ok("certificate dns remove delegated.locked.test")
     assert dns_lab.configuration() == before and txt_values("delegated.home.test") == []
 
