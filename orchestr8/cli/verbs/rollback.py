@@ -12,9 +12,10 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.rewind import print_timeline, rewind
 from orchestr8.cli.objects.selection import SelectionOptions
+from orchestr8.cli.options import yes_option
 from orchestr8.cli.times import AT_HELP, parse_time
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.verbs.rollout import to_point_option, undo_rollouts, with_data_option, yes_option
+from orchestr8.cli.verbs.rollout import to_point_option, undo_rollouts, with_data_option
 from orchestr8.errors import NotFound
 
 
@@ -42,7 +43,7 @@ Examples:
 def rollback(
     cluster: Cluster, what: tuple[str, ...], to_revision: int | None, with_data: bool, at: str | None, **options: Any
 ) -> None:
-    """Return to an earlier version or time.
+    """Return to an earlier release or time.
 
     --at rewinds an application, even a deleted one, to a second of the last seven days: its image, variables, Secrets
     and other objects, and PostgreSQL. Files come from the nearest earlier snapshot, usually at most five minutes

@@ -16,6 +16,7 @@ from tests import ROOT
 from tests.support.cli.api_server import status
 from tests.support.cli.fixtures import write_kubeconfig
 from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
+from tests.support.kubeconfigs import render_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 
@@ -206,11 +207,11 @@ def test_unreachable_master_is_skipped(cli, two_pods):
 
 def test_no_request_is_sent_to_a_server_of_another_cluster(cli, api):
     from orchestr8.client.access import load
-    from orchestr8.pki import ca, certificates, kubeconfig
+    from orchestr8.pki import ca, certificates
     from tests.support.cli.api_server import NOW
 
     (server,) = load([cli.kubeconfig]).servers
-    cli.kubeconfig.write_text(kubeconfig.render(ca.create(NOW), certificates.admin(), [server], NOW))
+    cli.kubeconfig.write_text(render_kubeconfig(ca.create(NOW), certificates.admin(), [server], NOW))
     result = cli("get pods")
     assert result.exit_code == 5
     assert "is not this kubeconfig's cluster" in result.stderr
@@ -581,7 +582,9 @@ def test_a_token_is_stored_as_a_hash_and_printed_once(cli, api):
     assert token.secret not in json.dumps(kept)
     assert base64.b64decode(kept["data"]["secret-sha256"]).decode() == join_tokens.secret_sha256(token.secret)
     assert cli.ok("token list").splitlines()[1].split()[:3] == [token.id, "worker", "2"]
-    cli.ok(f"token delete {token.text()}")
+    (listed,) = json.loads(cli.ok("token list -o json"))["items"]
+    assert listed.pop("expiration") and listed == {"id": token.id, "role": "worker", "usesLeft": "2"}
+    cli.ok(f"token delete {token.text()} --yes")
     assert api.objects == {}
 
 
