@@ -32,7 +32,7 @@ stand-in images. This is not a certification, and behaviour newer than 1.28 is c
 
 The lists map each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`) to
 [our tests](../development/testing.md) for it. `make conformance` runs them and generates this page. A version
-in parentheses is the release that first required the behaviours before it.
+in parentheses is the first that required the behaviours before it.
 """
 _GATEWAY_HEAD = """# Gateway API conformance
 

@@ -78,8 +78,8 @@ def test_failing_version_is_rolled_back_and_stops_the_upgrade(hosts: Hosts) -> N
 
 
 def test_upgrade_migrates_all_hosts_to_the_binary_without_disruption(hosts: Hosts) -> None:
-    ((name, line),) = readme.counted("upgrade of everything")
-    master = hosts[name]
+    line = "./orchestr8 cluster upgrade-over-ssh"
+    master = hosts["m1"]
     master.put(dist.built(), FILE)
     objects, running = _objects(master), _containers(hosts)
     master.run(FILE, "--version")  # unpack now, because that load could cause an election after the leader is read

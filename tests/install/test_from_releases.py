@@ -13,7 +13,7 @@ from orchestr8.release import file
 from orchestr8.release.versions import DIRECTORY, Versions
 from orchestr8.util.trees import remove_tree
 from tests.cluster.faults.previous import BINARY_RELEASES
-from tests.install import dist
+from tests.install import dist, readme
 from tests.install.conftest import ADDRESS, FILE
 from tests.install.looks import containers, ready_pods
 from tests.install.machine import machines
@@ -49,13 +49,14 @@ def test_release_upgrades_itself_and_rolls_back_with_its_pod_running(
         running = containers(host)
 
         host.put(dist.built(), FILE)
-        for argument, version in ((FILE, dist.version()), ("--rollback", old)):
-            done = host.run("orchestr8", "upgrade", argument, timeout_seconds=_SECONDS)
+        ((_, upgrade),) = readme.counted("upgrade of everything")
+        for line, version in ((upgrade, dist.version()), ("orchestr8 upgrade --rollback", old)):
+            done = host.run("bash", "-c", f"cd; {line}", timeout_seconds=_SECONDS)
             assert f"done: every host runs {version}\n" in done.stdout
             status = json.loads(host.text("orchestr8", "status", "-o", "json"))
             assert {each["version"].removeprefix("v") for each in status["masters"] + status["nodes"]} == {version}
             assert containers(host) == running
-            if argument == FILE:  # a pod that the new version starts must survive the rollback too
+            if line == upgrade:  # a pod that the new version starts must survive the rollback too
                 host.run("orchestr8", "apply", "-f", "-", input=POD.replace("keeper", "later"))
                 host.wait_for("both pods run", lambda: ready_pods(host) == ["h1", "h1"])
                 running = containers(host)

@@ -18,7 +18,7 @@ from tests.install.machine import Machine, addresses, machines
 from tests.support.backup.servers import Garage
 from tests.support.git_server import git_server
 
-TUTORIAL, GUIDE = "docs/guide/tutorial.md", "docs/guide/bad-days.md"
+TUTORIAL, GUIDE = "docs/guide/tutorial.md", "docs/guide/lost-masters.md"
 _LOOP_DEVICES = "mknod /dev/loop-control c 10 237; for n in $(seq 0 127); do mknod /dev/loop$n b 7 $n; done"
 _VISIT = "curl -fsS --cacert ca.crt --resolve shop.example.org:443:127.0.0.1 https://shop.example.org"
 

@@ -50,8 +50,8 @@ both orchestr8 and kube-apiserver, and compare the responses. MetalLB needs
 {not_run}.
 
 The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
-[aggregated API servers](../development/design/aggregated-servers.md) and
-[log files](../guide/run-applications.md#log-collectors). The tests run Prometheus with
+[aggregated API servers](../development/design/extensions.md) and
+[log files](pods.md#log-collectors). The tests run Prometheus with
 [the example configuration](../examples/prometheus.yaml), not with the kube-prometheus manifests.
 """
 

@@ -20,6 +20,7 @@ from orchestr8.cli.main import main
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import load
 from orchestr8.config import MasterSettings, WorkerSettings
+from orchestr8.master.operation_types import OPERATION_TYPES
 from tests import ROOT
 
 PAGES = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("guide/*.md"), *(ROOT / "docs").glob("reference/*.md")]
@@ -58,6 +59,22 @@ def test_every_command_in_the_manual_is_valid(line: str) -> None:
     given = {word.partition("=")[0] for word in words if word.startswith("-")}
     letters = {f"-{letter}" for word in given - known if not word.startswith("--") for letter in word[1:]}  # -it
     assert {word for word in given if word.startswith("--") or word in known} | letters <= known
+
+
+def test_guides_stay_short() -> None:
+    words = {page.name: len(page.read_text().split()) for page in PAGES if page.parent.name == "guide"}
+    assert 0 < sum(words.values()) <= 32_000
+    assert [name for name, count in words.items() if count > 1_100] == [], "move exact rules to the reference"
+
+
+def test_index_links_to_every_page() -> None:
+    index = (ROOT / "docs" / "README.md").read_text()
+    assert [page for page in PAGES if page.parent != ROOT and f"({page.parent.name}/{page.name})" not in index] == []
+
+
+def test_every_type_of_operation_is_documented() -> None:
+    page = (ROOT / "docs" / "reference" / "operations.md").read_text()
+    assert [name for name in OPERATION_TYPES if f"`{name}`" not in page] == []
 
 
 def test_every_command_is_in_the_command_line_reference() -> None:

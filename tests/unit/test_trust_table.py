@@ -14,7 +14,7 @@ TESTS = proofs("cannot")
 
 def statements() -> list[str]:
     """Return the statements in the table's last column, with the text of each link in place of the link."""
-    (rows,) = _TABLE.findall((ROOT / "docs" / "guide" / "security.md").read_text())
+    (rows,) = _TABLE.findall((ROOT / "docs" / "reference" / "security.md").read_text())
     cells = (_LINK.sub(r"\1", row.split("|")[-2]).strip() for row in rows.splitlines())
     return [statement for cell in cells if cell for statement in cell.split("; ")]
 

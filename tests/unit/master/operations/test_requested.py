@@ -88,7 +88,7 @@ async def test_operation_is_created_and_listed_through_the_api(world, autojump_c
 
 
 async def test_example_of_the_guide_is_valid(world, autojump_clock):
-    guide = (ROOT / "docs/guide/volumes.md").read_text()
+    guide = (ROOT / "docs/reference/operations.md").read_text()
     (example,) = re.findall(r"```yaml\n(apiVersion: ops\..*?)```", guide, flags=re.DOTALL)
     await world.request("POST", f"{OPERATIONS}?fieldValidation=Strict", yaml.safe_load(example))
 
