@@ -21,7 +21,8 @@ from orchestr8.release.keys import SigningKey, key_id
 _PATH = click.Path(path_type=Path)
 _URL = re.compile(r"https?://[\w.:/+~%-]+", re.ASCII)  # strict, because it is written into a shell script
 _NOTES = """\
-Read the supported platforms (`docs/guide/install.md`) and the limitations (`docs/reference/limitations.md`). Then run:
+Read the supported platforms (`docs/reference/platforms.md`) and the limitations (`docs/reference/limitations.md`).
+Then run:
 
 ```
 curl -fsSL {url}/install.sh | sudo sh

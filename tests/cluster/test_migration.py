@@ -1,4 +1,4 @@
-"""Tests that the Compose, Swarm, k3s and Nomad examples work as docs/guide/migrate.md describes."""
+"""Tests that the Compose, Swarm, k3s and Nomad examples work as the migration guides describe."""
 
 from __future__ import annotations
 

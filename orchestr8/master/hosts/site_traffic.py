@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/traffic[/NAMESPACE]: the requests, errors and latency of sites over the last 24 hours.
 
-It needs the same permission as the usage of the namespace's pods. docs/guide/logs-and-usage.md describes the response.
+It needs the same permission as the usage of the namespace's pods. docs/reference/monitoring.md describes the response.
 """
 
 from __future__ import annotations

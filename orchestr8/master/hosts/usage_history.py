@@ -1,7 +1,7 @@
 """Serve /orchestr8/v1/usage: node and pod usage over the last 24 hours, fetched from the workers on each request.
 
 Paths and permissions are the same as for metrics.k8s.io: ``nodes[/NAME]``, ``pods`` and
-``namespaces/NAMESPACE/pods[/NAME]``. docs/guide/logs-and-usage.md describes the response.
+``namespaces/NAMESPACE/pods[/NAME]``. docs/reference/monitoring.md describes the response.
 """
 
 from __future__ import annotations

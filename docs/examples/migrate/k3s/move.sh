@@ -1,5 +1,5 @@
 #!/bin/sh
-# Move a namespace with its volumes and Helm's releases. See docs/guide/migrate.md.
+# Move a namespace with its volumes and Helm's releases. See docs/guide/migrate-cluster.md.
 # IMAGE needs sh, sleep and tar. NODE is the new node for the volumes; the default is the first.
 set -eu
 [ $# = 3 ] || { echo "usage: sh move.sh NAMESPACE OLD_CONTEXT NEW_CONTEXT" >&2; exit 2; }
