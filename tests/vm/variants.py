@@ -1,4 +1,14 @@
-"""Variants of the Debian image that reproduce the conditions of other systems with Debian's own packages."""
+"""Variants of the Debian image that reproduce the conditions of other systems with Debian's own packages.
+
+Debian's SELinux policy is stricter than Fedora's, so `firewalld` adds a module:
+
+- Podman may use any file, and conmon may write pod logs. Fedora confines neither.
+- `ip` may open a pod's network namespace. Fedora does not confine the `ip` of a service like ours.
+- A container may start with the host's shell, as on Fedora.
+- firewalld is permissive, because Debian's policy forbids it to answer its own command line.
+
+Pods stay confined. The master and worker run as `initrc_t`, Debian's counterpart of `unconfined_service_t`.
+"""
 
 from __future__ import annotations
 

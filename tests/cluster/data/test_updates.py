@@ -1,4 +1,16 @@
-"""A Django application under load follows a tag through good and bad versions. O8_VERSIONS sets their number."""
+"""A Django application under load follows a tag through good and bad versions. O8_VERSIONS sets their number.
+
+Run `make .tmp/django` first. The required verdicts are:
+
+- It adds a column: released.
+- It renames a column: released, and the old version stops first.
+- A page fails, a linked stylesheet is missing, or the server exits at its 20th request: stopped.
+- Its migration fails, or breaks a page, only with production's rows: stopped.
+
+No request may fail or reach a bad version, and each POST must have exactly one row. In a copy, the migration and the
+server send TCP and UDP packets to another host, which must count none until the test opens a clone. DNS queries are
+not counted, because they leave every copy.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""The parts of the promise about planned work that need no reboot. tests/vm/replicated/ has the others."""
+"""The parts of the promise about planned work that need no reboot. tests/vm/replicated/ has the others.
+
+Both tests differ from a real site. The three masters have their own hosts and no systemd, so `orchestr8 upgrade`
+itself does not run, and no proxy is replaced. The site uses plain HTTP, and commits its requests in batches.
+
+Two install tests cover those parts on hosts with systemd. The same clients use HTTPS, and the site has one pod and no
+database (`tests/install/visited_site.py`). `test_upgrade.py` runs `orchestr8 upgrade` to a release that replaces every
+proxy, and `test_readme.py` runs `drain --reboot` on the worker with the pod and the address.
+
+Without KVM, the VM test sends 5 requests a second and needs an idle machine. At 50, one emulated CPU cannot serve the
+requests and start a pod before the hold expires. `O8_REQUESTS_PER_SECOND` changes the rate of the other runs.
+"""
 
 from __future__ import annotations
 

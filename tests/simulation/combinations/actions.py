@@ -2,7 +2,7 @@
 
 To add an action, write a function with ``@action``. Each parameter of the decorator lists the choices for one
 argument, starting with the simplest, which shrinking prefers. Use ``owner.expect`` to say what a success means. Only an
-injected fault or an explicit order to stop may use ``owner.excusing``; docs/development/testing.md lists them.
+injected fault or an explicit order to stop may use ``owner.excusing``; the package docstring lists them.
 """
 
 from __future__ import annotations

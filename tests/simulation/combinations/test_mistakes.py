@@ -1,6 +1,20 @@
 """One table of mistakes, made through every entrance. The outcome is read from the site, the processes and the disks.
 
 Each entrance has one cluster, which must take all mistakes in a row.
+
+Add each new entrance to entrances.py. The required outcomes are:
+
+- A crashing image: The release fails and shows the log. Every service runs the previous version. (`compose up`:
+  Nothing is undone.)
+- A failing migration: The same, and the new version never starts.
+- A migration that breaks the previous version: The report says that the site is down, and `rollback --with-data`
+  repairs it. (`compose up`: It does not check the site, and the services must be rolled back first.)
+- A lost client, or a killed leader: The release finishes, and its migration runs once.
+- A half-copied Docker volume: The release is refused, and no process or data changes.
+- A claim with data in the trash: The release is refused, and no empty claim is created. (`compose up`: It warns and
+  starts empty.)
+
+Databases have no migrations. The dashboard's requests are sent without a browser. Most entrances are `slow`.
 """
 
 from __future__ import annotations
