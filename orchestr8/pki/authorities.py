@@ -7,7 +7,7 @@
     DROP    new         new                         new
 
 Server certificates change last, so that a client that trusts only the old CA can still connect and receive the new one.
-See docs/development/design/ca-rotation.md.
+See docs/development/design/identity.md.
 """
 
 from __future__ import annotations

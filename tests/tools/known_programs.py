@@ -50,7 +50,7 @@ both orchestr8 and kube-apiserver, and compare the responses. MetalLB needs
 {not_run}.
 
 The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
-[aggregated API servers](../development/design/aggregated-servers.md) and
+[aggregated API servers](../development/design/extensions.md#aggregated-servers) and
 [log files](../guide/run-applications.md#log-collectors). The tests run Prometheus with
 [the example configuration](../examples/prometheus.yaml), not with the kube-prometheus manifests.
 """

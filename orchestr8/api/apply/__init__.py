@@ -3,5 +3,5 @@
 Start at managers.py, which describes how a write changes ``metadata.managedFields``.
 
 Sources: Kubernetes, "Server-Side Apply", and the API reference of ManagedFieldsEntry. Design:
-docs/development/design/server-side-apply.md.
+docs/development/design/api-server.md.
 """

@@ -1,4 +1,4 @@
-"""The messages and labels of image builds on nodes (docs/development/design/builds.md)."""
+"""The messages and labels of image builds on nodes (docs/development/design/images.md)."""
 
 from __future__ import annotations
 

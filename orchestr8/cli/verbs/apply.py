@@ -1,6 +1,6 @@
 """The `apply` command, which creates or updates objects from manifests and is idempotent.
 
-The server merges each object (docs/development/design/server-side-apply.md).
+The server merges each object (docs/development/design/api-server.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Adopt applications, keep their specs and statuses true, and drop those of which nothing is left. Pure.
 
-It writes only Applications, so it can neither restart nor resurrect anything. See design/applications.md.
+It writes only Applications, so it can neither restart nor resurrect anything. See design/releases.md.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Copies of a namespace with its data, and the previews of branches. See docs/development/design/clones.md."""
+"""Copies of a namespace with its data, and the previews of branches. See docs/development/design/releases.md."""

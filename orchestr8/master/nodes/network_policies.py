@@ -6,7 +6,7 @@ selects. Only addresses within a node's own pod CIDR are used, so a node cannot 
 them.
 
 The peers of a selection are sent as one set per node that they run on. A pod change invalidates one such set, which is
-recomputed once however many nodes receive it. See docs/development/design/network-policies.md.
+recomputed once however many nodes receive it. See docs/development/design/network.md.
 """
 
 from __future__ import annotations

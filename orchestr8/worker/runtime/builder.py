@@ -1,4 +1,4 @@
-"""Runs the host's Podman inside a pod's sandbox to build an image (docs/development/design/builds.md).
+"""Runs the host's Podman inside a pod's sandbox to build an image (docs/development/design/images.md).
 
 The builder mounts layers and starts containers, so it has CAP_SYS_ADMIN: in the pod's user namespace if it has one, and
 otherwise on the host. Each RUN instruction gets an unprivileged container inside it, with its network and cgroup.

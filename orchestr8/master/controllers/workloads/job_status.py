@@ -2,7 +2,7 @@
 
 Each pod is counted exactly once, despite leader changes and pod deletions: a pod is in the counts if and only if its
 finalizer has been removed. Both are written in one transaction, which must never be split, so pods are counted in
-batches that fit. See docs/development/design/jobs.md.
+batches that fit. See docs/development/design/workloads.md.
 
 A Job finishes in two steps. First the reason is recorded (FailureTarget or SuccessCriteriaMet). Once no pod is running
 or uncounted, the Job becomes Failed or Complete and never changes again.

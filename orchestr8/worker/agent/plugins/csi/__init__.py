@@ -1,1 +1,1 @@
-"""Mounts pods' volumes through CSI drivers. docs/development/design/plugins.md explains the design."""
+"""Mounts pods' volumes through CSI drivers. docs/development/design/pods.md explains the design."""
