@@ -30,8 +30,10 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.custom.shared_schemas import with_shared_schemas
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Invalid, NotFound
 from orchestr8.store.command import Key
+from orchestr8.store.shared_specs import SharedSpecs
 from orchestr8.store.weight import weight_of
 
 _DEPTH = limits.STORED_JSON_DEPTH
@@ -41,6 +43,7 @@ _UNCOMPRESSED_BYTES = 256 * limits.KIB  # of the most recently replaced versions
 _GROUP_BYTES = 32 * limits.KIB  # decompressing this much takes as long as decoding one pod
 _EVENT_BYTES, _EVENT_WINDOW_BITS = 2 * limits.KIB, -12  # the window holds the dictionary and the Event
 _EVENTS_PER_DICTIONARY = 100
+_SHARED_POD_BYTES = 16 * limits.KIB  # bounds the specs that are remembered after their pods are gone
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _ONE_BRACKET_TYPE = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS = bytes(set(range(256)) - set(b'{}[]"'))
@@ -161,6 +164,10 @@ class DecodedCache:
         self._compressor.add(stored)
 
     @cached_property
+    def specs(self) -> SharedSpecs:
+        return SharedSpecs()
+
+    @cached_property
     def events(self) -> DecodedCache:
         """Return the small cache for Events, which outnumber all other objects and are rarely read."""
         return _EventCache()
@@ -276,6 +283,8 @@ def _with_resource_version(data: bytes, revision: int) -> bytes:
 def _new_stored_object(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCache) -> StoredObject:
     """Create a StoredObject. Kinds and namespaces repeat often, so they are interned."""
     kind, namespace = sys.intern(key.kind), sys.intern(key.namespace)
+    if isinstance(obj, Pod) and len(json) <= _SHARED_POD_BYTES:
+        obj = decoded.specs.share(obj)
     decoded = decoded.events if kind == "Event" else decoded
     stored = StoredObject(kind, namespace, key.name, revision, json, weight_of(json), obj, weakref.ref(decoded))
     decoded.add(stored)

@@ -81,7 +81,7 @@ class NodeAssignments:
         self.node = node
         self.policies = NodePolicySelection(node, peers if peers is not None else PolicyPeerSets())
         self.refers_to: dict[Key, int] = {}
-        self._sent: dict[Key, bytes] = {}
+        self._sent: dict[Key, int] = {}  # hashes, because the data would keep an old version of every pod in memory
         self._pods: dict[Key, frozenset[Key]] = {}
 
     def full_state(self, view: View, *, with_public: bool = True) -> list[AssignmentsMessage]:
@@ -133,12 +133,12 @@ class NodeAssignments:
             data = self._visible_data(view, key)
             # public kinds are the same for all workers; tracking them per worker wastes memory
             if key.kind not in PUBLIC_KINDS:
-                if data == self._sent.get(key):
+                if (None if data is None else hash(data)) == self._sent.get(key):
                     continue
                 if data is None:
                     del self._sent[key]
                 else:
-                    self._sent[key] = data
+                    self._sent[key] = hash(data)
             updates.append((key, data))
         return updates
 

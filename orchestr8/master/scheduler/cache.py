@@ -139,6 +139,8 @@ class SchedulerCache:
         """Apply one change from the store, and return the events that may make pods schedulable."""
         self.revision = change.revision
         key = change.key
+        if key.kind == "Event":  # they are the most frequent writes, and only the newest are still decoded
+            return ClusterEvent.NONE
         after = change.after.obj if change.after is not None else None
         if isinstance(after, Pod):
             before = change.before.obj if change.before is not None else None

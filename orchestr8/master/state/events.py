@@ -15,6 +15,7 @@ from datetime import datetime
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.core.events import Event, EventReport, EventSource, EventSubject
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
@@ -28,6 +29,7 @@ from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
 
+_FLOOD_EVENTS = limits.EVENTS_KEPT * 5 // 4
 MESSAGE_CHARS = 1_024  # Kubernetes' limit on the length of an event message
 # A controller repeats FAILED_RECONCILE while it cannot write, and records RECONCILED when it can again.
 FAILED_RECONCILE, RECONCILED = "FailedReconcile", "Reconciled"
@@ -52,9 +54,12 @@ def event_write(
 ) -> TransactionStep | None:
     """Return the step that creates the Event with ``uid``, or increments its count if it exists.
 
-    Return None if the namespace is missing or being deleted.
+    Return None if the namespace is missing or being deleted. Routine Events of pods are also dropped while they
+    arrive faster than they expire, because they would otherwise fill the store.
     """
     regarding = report.regarding
+    if (regarding.kind, report.type) == ("Pod", "Normal") and view.count("Event") > _FLOOD_EVENTS:
+        return None
     namespace = regarding.namespace or "default"
     stored_namespace = view.get(Namespace, "", namespace)
     if stored_namespace is None or stored_namespace.metadata.deletion_timestamp is not None:

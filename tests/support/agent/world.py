@@ -125,6 +125,7 @@ class Master:
         self.connections: list[RpcConnection] = []
         self.out_of_contact = False
         self.takes_heartbeats_apart = True
+        self.heartbeat_seconds, self.heartbeat_delay_seconds = 1.0, 0.0
         self.knows = ["m1:7443", "m2:7443"]
         self.service = RpcService()  # replaced by serve(); tests add their own methods to it
 
@@ -163,7 +164,10 @@ class Master:
             raise Unavailable("no contact to the other masters")
         self.cluster.heartbeats.append(self.name)
         self.cluster.wake()
-        return {"masters": self.knows, **({"apart": True} if self.takes_heartbeats_apart else {})}
+        if self.heartbeat_delay_seconds:
+            await trio.sleep(self.heartbeat_delay_seconds)
+        newer = {"apart": True, "interval_seconds": self.heartbeat_seconds}
+        return {"masters": self.knows, **(newer if self.takes_heartbeats_apart else {})}
 
     async def _status(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()

@@ -21,6 +21,7 @@ from orchestr8.master.nodes import assignments
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, referenced_objects
 from orchestr8.master.nodes.feed import Feed
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
+from orchestr8.master.nodes.public_objects import PublicObjects
 from orchestr8.worker.agent.assignments import Assignments as AgentAssignments
 from tests.support.nodes.fakes import FakeStore, Masters, key_of, masters
 from tests.support.nodes.feed import Seen, Worker
@@ -66,12 +67,12 @@ async def listen(made: Masters, worker: Worker, name: str = "w1", master: str = 
 
 async def test_revision_of_a_message_omits_changes_that_are_not_marked_yet() -> None:
     store, feed = FakeStore(), Feed("w1", PolicyPeerSets())
-    feed.messages(store, 0)
+    feed.full_state(store.view(), PublicObjects())
     store.put(marked := Service(metadata=meta("marked")))
     feed.mark(key_of(marked))
     marked_revision = store.revision
     store.put(Service(metadata=meta("later")))
-    assert [each["revision"] for each in feed.messages(store, marked_revision)] == [marked_revision]
+    assert [each["revision"] for each in feed.changes(store.view(), marked_revision)] == [marked_revision]
 
 
 def test_references_are_found_in_env_volumes_and_pull_secrets() -> None:

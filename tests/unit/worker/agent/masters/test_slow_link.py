@@ -22,4 +22,4 @@ async def test_only_a_transfer_excuses_a_late_response(autojump_clock, sent, rec
 
     connection = Mock(tcp_state=Mock(side_effect=[TcpState(2**32 - 2, 0, 0), TcpState(sent - 2, received, 0)]))
     with contextlib.nullcontext() if is_kept else pytest.raises(trio.TooSlowError):
-        await Session._send_heartbeat_in_time(Mock(_send_heartbeat=respond_late), connection)
+        await Session._send_heartbeat_in_time(Mock(_send_heartbeat=respond_late, _patience_seconds=0), connection)
