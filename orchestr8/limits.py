@@ -98,11 +98,13 @@ PROPOSALS_IN_FLIGHT = 1_024  # 429 above this, instead of an unbounded queue
 ROLE_CASES = 100_000  # cases compared to check that a role's author has all of its permissions: about 30 ms
 STORE_OBJECTS = 100_000
 STORE_BYTES = 128 * MIB  # deletes are still accepted above this
+# A large cluster has a larger store. Masters up to 0.2.0 would diverge from it, but cannot serve that many nodes.
+LARGE_CLUSTER_NODES, LARGE_STORE_BYTES = 500, 160 * MIB
 STAGED_BYTES = STORE_BYTES + STORE_BYTES // 2  # a staged restore is a whole dump, including keys and request results
 RESTORE_PAUSE_SECONDS = 60.0  # the longest that user writes wait for the pre-restore backup and the swap
 RESTORE_REVISIONS = 1_000_000  # a restore skips this many revisions, so that old ones are not mistaken for new
 DECODED_OBJECTS = 65_536  # cached in decoded form (6 KiB for a pod); more than the pods that fit in the store
-DECODED_BYTES = STORE_BYTES  # of their JSON; a smaller cache would decode a full store again at every scan
+DECODED_BYTES = LARGE_STORE_BYTES  # of their JSON; a smaller cache would decode a full store again at every scan
 CONVERTED_OBJECTS, CONVERTED_BYTES = 2_048, 16 * MIB  # cached in another API version; the bytes count both forms
 HISTORY_CHANGES = 16_384  # watchers that are further behind must list again
 HISTORY_BYTES = 64 * MIB  # old versions of objects; large objects that change often would use gigabytes
@@ -290,6 +292,7 @@ assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_B
 # A frame holds up to half an entry of messages plus one more message, whose entry holds up to half an entry plus one
 # more transaction.
 assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES
+assert LARGE_STORE_BYTES + STORE_BYTES // 4 <= STAGED_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
 assert HTTP_BODIES_BYTES_PER_ACCOUNT + HTTP_CONNECTIONS * HTTP_UNCHARGED_BODY_BYTES < HTTP_BODIES_BYTES
 assert 4 * REVISIONS_BYTES < HTTP_MEMORY_BYTES_PER_ACCOUNT

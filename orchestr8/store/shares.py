@@ -63,7 +63,7 @@ def share_of(view: View, namespace: str) -> Share:
     used, total, percent = view.usage(namespace), view.total_usage, _percent(view)
     baseline = _baseline(view, namespace)
     limit, update_limit = [], []
-    for index, capacity in enumerate((limits.STORE_OBJECTS, limits.STORE_BYTES)):
+    for index, capacity in enumerate(view.capacity):
         reserve = capacity // _RESERVE_PARTS
         available = max(0, capacity - reserve - (total[index] - used[index]))
         share = available * percent // 100

@@ -196,7 +196,9 @@ class State:
             prepared.append((key, stored))
         if creates and count > max(limits.STORE_OBJECTS, self._index.count):
             raise LimitExceeded(f"the store holds {self._index.count} objects, its bound: delete some first")
-        bound = limits.STORE_BYTES if creates else limits.STORE_BYTES + _UPDATE_HEADROOM_BYTES
+        if total <= limits.STORE_BYTES:
+            return prepared
+        bound = self.view().capacity.bytes + (0 if creates else _UPDATE_HEADROOM_BYTES)
         if grows and total > max(bound, self._index.json_bytes):
             raise LimitExceeded(f"the store holds {self._index.json_bytes} of {bound} bytes: delete objects first")
         return prepared

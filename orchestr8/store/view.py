@@ -11,6 +11,7 @@ import builtins
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from orchestr8 import limits
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import Service
@@ -99,6 +100,12 @@ class View:
     def total_usage(self) -> Usage:
         """Return the size of the store. All usage is that of the latest revision, even in a view of an earlier one."""
         return Usage(self._index.count, self._index.weight)
+
+    @property
+    def capacity(self) -> Usage:
+        """Return the limits of the store, which are part of the state machine."""
+        is_large = self._index.count_of("Node", None) >= limits.LARGE_CLUSTER_NODES
+        return Usage(limits.STORE_OBJECTS, limits.LARGE_STORE_BYTES if is_large else limits.STORE_BYTES)
 
     def usage(self, namespace: str) -> Usage:
         return self._index.usage_by_namespace.get(namespace, NO_USAGE)

@@ -25,6 +25,8 @@ from orchestr8.util.terminal_text import styled
 
 _NO_VERSION = "not told"  # a key in the output of `version -o json`, so it must not change
 
+_LISTED_NODES = 20  # in a larger cluster, the table has only the nodes that are down or cordoned
+
 
 @click.command(
     epilog="""\b
@@ -119,7 +121,8 @@ def _show(response: dict[str, Any]) -> None:
     echo()
     print_masters(response.get("masters", ()))
     nodes = response.get("nodes", ())
-    if nodes:
+    listed = [each for each in nodes if len(nodes) <= _LISTED_NODES or not (each["ready"] and each["schedulable"])]
+    if listed:
         echo()
         output.TextTable(["Node", "Status", "Pod addresses", "CPU", "Memory", "Version"]).show(
             [
@@ -130,10 +133,12 @@ def _show(response: dict[str, Any]) -> None:
                 _usage_cell(each, "memoryBytes", format_memory),
                 each["version"].removeprefix("v"),
             ]
-            for each in nodes
+            for each in listed
         )
     pods = response.get("pods") or {}
     echo()
+    if len(listed) < len(nodes):
+        echo(f"Nodes: {sum(each['ready'] for each in nodes)} of {len(nodes)} Ready; `orchestr8 get nodes` lists all")
     pods_with_problems = sum(each.get("pods", 0) for each in response.get("problems") or ())
     echo(
         "Pods: "

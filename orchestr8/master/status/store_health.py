@@ -57,7 +57,7 @@ def _stats_json(stats: StoreStats) -> dict[str, Any]:
         "objects": stats.objects,
         "objectsMax": limits.STORE_OBJECTS,
         "bytes": stats.store_bytes,
-        "bytesMax": limits.STORE_BYTES,
+        "bytesMax": stats.store_bytes_max,
         "journalBytes": stats.journal_bytes,
         "snapshotSecondsAgo": None if ago is None else round(ago, 1),
         "diskFreeBytes": stats.disk_free_bytes,

@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections import deque
 from dataclasses import dataclass
 
+from orchestr8 import limits
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.health.disk_reserve import DiskReserve
 from orchestr8.raft.membership.replaced import Replacement
@@ -86,7 +87,7 @@ class RaftStatus:
 class StoreStats:
     """The sizes and latencies of one master's store.
 
-    ``store_bytes`` is the size of the objects' JSON, which limits.STORE_BYTES limits. ``masters_low_on_space`` lists
+    ``store_bytes`` is the size of the objects' JSON, which ``store_bytes_max`` limits. ``masters_low_on_space`` lists
     the masters whose disk is nearly full, including this one. ``snapshot_seconds_ago`` is None if there was no snapshot
     since startup. The ``sync_*`` fields describe the latency of journal flushes; ``sync_p99_seconds`` covers the last
     minute, and is None if there are too few samples.
@@ -105,6 +106,7 @@ class StoreStats:
     sync_counts: tuple[int, ...]
     sync_sum_seconds: float
     sync_min_seconds: float = 0.0  # of the last minute
+    store_bytes_max: int = limits.STORE_BYTES
 
 
 def collect(driver: Driver, reserve: DiskReserve, sync_latency: SyncLatency, now: float) -> StoreStats:
@@ -112,6 +114,7 @@ def collect(driver: Driver, reserve: DiskReserve, sync_latency: SyncLatency, now
     return StoreStats(
         objects=state.count,
         store_bytes=state.json_bytes,
+        store_bytes_max=state.view().capacity.bytes,
         journal_bytes=driver.replica.journal.bytes_on_disk,
         snapshot_seconds_ago=None if at is None else now - at,
         disk_total_bytes=reserve.space.total_bytes,

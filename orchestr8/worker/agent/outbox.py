@@ -7,6 +7,7 @@ then send it again.
 
 from __future__ import annotations
 
+import math
 from collections import Counter, deque
 from typing import NamedTuple, Protocol
 
@@ -41,7 +42,7 @@ class Outbox:
     """Queues reports for the masters and sends them while a session lasts."""
 
     def __init__(self) -> None:
-        self.patience_seconds = 0.0  # added to the timeouts in a large cluster
+        self.patience_seconds = 0.0  # a large cluster adds this to the timeouts, and leaves it between usage reports
         self._statuses: dict[PodName, node_rpc.PodReport] = {}
         self._unsent = WorkQueue[PodName]()
         self._finished = WorkQueue[PodName]()
@@ -49,6 +50,7 @@ class Outbox:
         self._node = Generation(current=0)  # tracks whether the latest node status has been sent
         self._volumes = WorkQueue[node_rpc.VolumeDirectoryReport]()
         self._usage: node_rpc.NodeUsage | None = None
+        self._usage_due_at = -math.inf
         self._events: deque[EventReport] = deque()
         self._woken = trio.Event()
         self._urgent = trio.Event()
@@ -88,9 +90,10 @@ class Outbox:
         self._woken.set()
 
     def usage(self, report: node_rpc.NodeUsage) -> None:
-        """Queue the resource usage. Only the newest is sent, once."""
-        self._usage = report
-        self._woken.set()
+        """Queue the resource usage. Only the newest is sent, once. A large cluster gets fewer reports."""
+        if trio.current_time() >= self._usage_due_at:
+            self._usage, self._usage_due_at = report, trio.current_time() + self.patience_seconds
+            self._woken.set()
 
     def volume(self, report: node_rpc.VolumeDirectoryReport) -> None:
         self._volumes.add(report)

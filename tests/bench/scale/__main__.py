@@ -24,9 +24,10 @@ _SIZES = (
     Size(125, 3_750, 250),
     Size(250, 7_500, 500),
     Size(500, 15_000, 1_000),
-    Size(1_000, 30_000, 2_000, memory_target_mb=1_000, idle_target_percent=15),
+    # Five minutes include one resync of all controllers.
+    Size(1_000, 30_000, 2_000, memory_target_mb=1_000, idle_target_percent=15, idle_seconds=300),
 )
-_QUICK_SIZE = Size(20, 200, 20, rollout=50, seconds=3)
+_QUICK_SIZE = Size(20, 200, 20, rollout=50, seconds=3, idle_seconds=3)
 _SYSTEMS = {"nodes": systems.orchestr8, "kubernetes": systems.kubernetes}
 _SIMULATED = {f"{name}-{size.nodes}": (start, size) for name, start in _SYSTEMS.items() for size in _SIZES}
 _DEFAULT = "hosts,nodes-50,nodes-500,nodes-1000,kubernetes-50"

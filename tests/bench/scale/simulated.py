@@ -52,9 +52,9 @@ class Scenario:
             with self.connect() as ask:
                 for number in reversed(range(client, size.services, _CLIENTS)):
                     assert slots.acquire(timeout=_LONGEST_SECONDS), "no Deployment has become ready"
-                    ask("POST", workload.path("services", number), workload.service(number))
-                    ask(
-                        "POST", workload.path("deployments", number), workload.deployment(number, size.replicas(number))
+                    _create(ask, workload.path("services", number), workload.service(number))
+                    _create(
+                        ask, workload.path("deployments", number), workload.deployment(number, size.replicas(number))
                     )
 
         def has_started(_, deployment):
@@ -85,8 +85,8 @@ class Scenario:
     def idle(self):
         time.sleep(_SETTLE_SECONDS)
         used = self._cpu_seconds()
-        time.sleep(self._size.seconds)
-        percent = 100 * (self._cpu_seconds() - used) / self._size.seconds
+        time.sleep(self._size.idle_seconds)
+        percent = 100 * (self._cpu_seconds() - used) / self._size.idle_seconds
         return [Figure("CPU when idle, all masters", "%", [percent], self._size.idle_target_percent)]
 
     def start_pods(self):
@@ -235,6 +235,17 @@ def readiness(nodes):
         for each in node["status"]["conditions"]
         if each["type"] == "Ready"
     }
+
+
+def _create(ask, path, body):
+    """The fill overloads the server on purpose, so it must expect to be told to try again."""
+    while True:
+        try:
+            return ask.bytes("POST", path, body)
+        except Refused as error:
+            if error.code != 429:
+                raise
+            time.sleep(1)
 
 
 def _time(function, *arguments):

@@ -19,7 +19,7 @@ from tests.cluster.lab.inside import Inside
 from tests.kubernetes import server as kubernetes_server
 
 MASTER_CORE, NODE_CORE = 0, 1
-_POD_RANGE = "10.68.0.0/14"
+_POD_RANGE = "10.64.0.0/12"
 _CLIENT_LIMITS = ("--kube-api-qps=500", "--kube-api-burst=500")  # the defaults alone would hold it to 20 pods a second
 
 

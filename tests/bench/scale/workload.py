@@ -28,7 +28,8 @@ class Size:
     memory_target_mb: float | None = None
     idle_target_percent: float | None = None
     rollout: int = 1_000
-    seconds: int = 60  # of the idle period, and of the period with new pods
+    seconds: int = 60  # of the period with new pods
+    idle_seconds: int = 60
 
     def replicas(self, number):
         each, rest = divmod(self.pods - self.rollout, self.services - 1)

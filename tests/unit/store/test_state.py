@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 
 from orchestr8 import limits
 from orchestr8.api import kinds
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
-from orchestr8.api.meta import ManagedFieldsEntry, OwnerReference, with_metadata
+from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, OwnerReference, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BY_CODE
 from orchestr8.store.command import (
@@ -152,6 +153,15 @@ def test_byte_limit_allows_deletes_and_deletion_marks(monkeypatch: pytest.Monkey
     marked = {"deletion_timestamp": EPOCH, "finalizers": ("wait",)}
     assert run(state, txn(put(pod("a", **marked))))[0].error == ""
     assert run(state, txn(delete(pod("b"))))[0].error == ""
+
+
+def test_large_cluster_has_a_larger_store(monkeypatch):
+    nodes = [Node(metadata=ObjectMeta(name=f"w{number}")) for number in range(limits.LARGE_CLUSTER_NODES)]
+    small, large = filled(*nodes[1:]), filled(*nodes)
+    monkeypatch.setattr(limits, "STORE_BYTES", 10)
+    assert [run(state, txn(put(pod("a"))))[0].error for state in (small, large)] == ["LimitExceeded", ""]
+    monkeypatch.setattr(limits, "LARGE_STORE_BYTES", 20)
+    assert run(large, txn(put(pod("b"))))[0].error == "LimitExceeded"
 
 
 def test_object_that_does_not_match_its_key_is_rejected() -> None:

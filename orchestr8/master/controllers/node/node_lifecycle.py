@@ -75,7 +75,8 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     is_mass = not silent and not node.is_ready and is_mass_failure(view, key.name, now, detector)
     updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
     writes: list[Write] = [Update(updated)] if updated != node else []
-    pods = [pod for pod in view.pods_on(key.name) if not pod.has_finished]
+    is_untroubled = updated.is_ready and not _evicting_taints(updated) and not _has_unready_marks(view, key.name)
+    pods = [] if is_untroubled else [pod for pod in view.pods_on(key.name) if not pod.has_finished]
     evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
     # This check reads every node, and a silent node is reconciled every second, so it runs only before an eviction.
     if silent and evicted and is_mass_failure(view, key.name, now, detector):
@@ -203,6 +204,22 @@ def _readiness_event(node: Node) -> PlannedEvent:
 # -- Pod readiness and eviction --
 
 
+def _has_unready_marks(view: View, name: str) -> bool:
+    """Return whether this controller has marked a pod on the node as unready.
+
+    The result is cached until a pod changes, or a quiet cluster would read all its pods once in every lease.
+    """
+    known = view.derived(frozenset({"Pod"}), _new_marks_cache)
+    if name not in known:
+        conditions = (each for pod in view.pods_on(name) for each in pod.status.conditions)
+        known[name] = any(each.reason == _NODE_NOT_READY for each in conditions)
+    return known[name]
+
+
+def _new_marks_cache(view: View) -> dict[str, bool]:
+    return {}
+
+
 def _pod_readiness(node_ready: bool, pods: list[Pod], now: datetime) -> Iterator[Write]:
     """Mark the pods of an unready node as unready, and restore their readiness when the node recovers."""
     for pod in pods:
@@ -225,8 +242,6 @@ def _evictions(
     view: View, node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: LeaseDetector
 ) -> tuple[list[Pod], float | None]:
     """Return the pods to evict now, and the seconds until the next eviction."""
-    if not _evicting_taints(node):
-        return [], None
     evicted: list[Pod] = []
     waits: list[float] = []
     for pod in pods:

@@ -82,7 +82,7 @@ def store_problems(raft: RaftStatus) -> Iterator[Problem]:
         free = f" ({stats.disk_free_bytes // limits.MIB} MiB)" if name == me else ""
         cause = f"No space left on the disk of the state directory{free}: this master leads only if no other master can"
         yield _master_problem(name, "LowOnSpace", cause, _FREE_SPACE, FAILURE, on_host=True)
-    full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
+    full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / stats.store_bytes_max)
     if full > FULL_WARNING_FRACTION:
         size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
         cause = f"the store is {full:.0%} full ({size}): at 100% no more objects can be created"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 
-from orchestr8 import limits
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store import shares
 from orchestr8.store.index import Usage
@@ -19,10 +18,10 @@ _NEGLIGIBLE_FRACTION = 0.01  # of the store
 
 def large_namespaces(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the namespaces to clean up. In a nearly full store, every share is used up, so yield only the largest."""
-    namespaces = sorted(filter(None, view.used_namespaces()), key=lambda each: -_store_fraction(view.usage(each)))
-    if _store_fraction(view.total_usage) > FULL_WARNING_FRACTION:
+    namespaces = sorted(filter(None, view.used_namespaces()), key=lambda each: -_store_fraction(view, view.usage(each)))
+    if _store_fraction(view, view.total_usage) > FULL_WARNING_FRACTION:
         for namespace in namespaces[:_LARGEST_NAMED]:
-            if (fraction := _store_fraction(view.usage(namespace))) >= _NEGLIGIBLE_FRACTION:
+            if (fraction := _store_fraction(view, view.usage(namespace))) >= _NEGLIGIBLE_FRACTION:
                 yield _problem(view, namespace, f"{fraction:.0%} of the store, which is nearly full", "")
         return
     for namespace in namespaces if shares.are_enforced(view) else ():
@@ -32,7 +31,7 @@ def large_namespaces(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def _problem(view: View, namespace: str, amount: str, alternative: str) -> Problem:
-    kind, of_kind = max(view.usage_by_kind(namespace).items(), key=lambda each: _store_fraction(each[1]))
+    kind, of_kind = max(view.usage_by_kind(namespace).items(), key=lambda each: _store_fraction(view, each[1]))
     return Problem(
         reason="NamespaceFillsStore",
         cause=f"the namespace uses {amount}: {_describe(view.usage(namespace))}, of which "
@@ -46,5 +45,5 @@ def _describe(usage: Usage) -> str:
     return f"{shares.format_bytes(usage.bytes)} in {usage.objects} objects"
 
 
-def _store_fraction(usage: Usage) -> float:
-    return max(usage.objects / limits.STORE_OBJECTS, usage.bytes / limits.STORE_BYTES)
+def _store_fraction(view: View, usage: Usage) -> float:
+    return max(usage.objects / view.capacity.objects, usage.bytes / view.capacity.bytes)
