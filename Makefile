@@ -107,7 +107,7 @@ check: check-packages
 
 dist: venv
 	@.ci/packages zstd
-	$(BIN)/python -m distribution $(if $(ARCH),--architecture=$(ARCH)) $(if $(SIGNING_KEY),--signing-key='$(SIGNING_KEY)')
+	$(BIN)/python -m bundle $(if $(ARCH),--architecture=$(ARCH)) $(if $(SIGNING_KEY),--signing-key='$(SIGNING_KEY)')
 
 BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server

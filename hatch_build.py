@@ -25,7 +25,7 @@ from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 ROOT = Path(__file__).resolve().parent
 STAMP = "orchestr8/version.py"
-_BUILT_FROM = ("orchestr8", "systemd", "distribution", "hatch_build.py", "pyproject.toml", "requirements.lock")
+_BUILT_FROM = ("orchestr8", "systemd", "bundle", "hatch_build.py", "pyproject.toml", "requirements.lock")
 _PAGES = {"Source": "", "Documentation": "/tree/HEAD/docs", "Changelog": "/blob/HEAD/CHANGELOG.md", "Issues": "/issues"}
 
 

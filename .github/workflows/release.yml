@@ -37,7 +37,7 @@ jobs:
           unset PRIVATE_KEY
           make dist SIGNING_KEY="$key"
           make dist SIGNING_KEY="$key" ARCH=aarch64
-          .venv/bin/python -m distribution.publish --signing-key "$key" --version "${GITHUB_REF_NAME#v}" \
+          .venv/bin/python -m bundle.publish --signing-key "$key" --version "${GITHUB_REF_NAME#v}" \
             --url "$ORCHESTR8_PROJECT_URL/releases/download/$GITHUB_REF_NAME" \
             --output dist/release/files --notes dist/release/notes.md dist dist/aarch64
       - uses: actions/upload-artifact@v4

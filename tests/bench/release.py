@@ -15,7 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from distribution import binary
+from bundle import binary
 from orchestr8.release import file
 from orchestr8.release.versions import Versions
 from tests.bench import machine

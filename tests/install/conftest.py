@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from distribution.downloads import own_release
+from bundle.downloads import own_release
 from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
-from distribution.downloads import debian_sources, own_release
+from bundle.downloads import debian_sources, own_release
 from orchestr8.util.trees import remove_tree
 from tests.install import readme
 from tests.support.isolation import require_network

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
-from distribution import binary, signing
-from distribution.build_support import SOURCE
+from bundle import binary, signing
+from bundle.build_support import SOURCE
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry, compressed, pack_part

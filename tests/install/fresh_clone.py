@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from distribution.downloads import debian_sources
+from bundle.downloads import debian_sources
 from orchestr8.util.trees import remove_tree
 from tests.install import debian
 from tests.install.working_tree import clone_working_tree

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from distribution.downloads import debian_sources
+from bundle.downloads import debian_sources
 from tests.cluster.faults import previous
 from tests.install import debian
 

@@ -16,7 +16,7 @@ from cyclonedx.validation.json import JsonStrictValidator
 from license_expression import get_spdx_licensing
 from packageurl import PackageURL
 
-from distribution.build_support import SOURCE
+from bundle.build_support import SOURCE
 from orchestr8.release import file
 from orchestr8.release.manifest import own_architecture
 from tests.install import debian, dist
@@ -45,7 +45,7 @@ def output(*command: str | Path, **options) -> str:
 def build(source: Path, directory: Path, **options) -> Path:
     dist.key()
     chosen = [f"--output={directory}", f"--signing-key={dist.KEY_FILE}", f"--downloads={CACHE.downloads}"]
-    output(sys.executable, "-m", "distribution", *chosen, cwd=source, **options)
+    output(sys.executable, "-m", "bundle", *chosen, cwd=source, **options)
     return directory
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from distribution.downloads import own_release
+from bundle.downloads import own_release
 from orchestr8.release import file
 from orchestr8.release.versions import DIRECTORY, Versions
 from orchestr8.util.trees import remove_tree

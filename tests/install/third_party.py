@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from distribution import bundled, downloads
-from distribution.build_support import SOURCE, Cache, sha256
+from bundle import bundled, downloads
+from bundle.build_support import SOURCE, Cache, sha256
 from orchestr8.release.manifest import own_architecture
 
 

@@ -15,7 +15,7 @@ from hatchling.plugin.manager import PluginManager
 from packaging.version import Version
 
 import hatch_build
-from distribution.binary import UPGRADES_FROM
+from bundle.binary import UPGRADES_FROM
 from orchestr8.release.manifest import VERSION_PATTERN, is_newer
 from orchestr8.version import VERSION
 from tests.cluster.faults import previous

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from distribution.build_support import Cache
+from bundle.build_support import Cache
 from tests import ROOT
 from tests.support.isolation import require_network
 

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from distribution.build_support import SOURCE, BuildError, Cache, run
-from distribution.downloads import debian_packages
+from bundle.build_support import SOURCE, BuildError, Cache, run
+from bundle.downloads import debian_packages
 from orchestr8.release.manifest import own_architecture
 from orchestr8.util.trees import remove_tree, temporary_directory
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from distribution import bundled, downloads
+from bundle import bundled, downloads
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.master.sources import record, route
 from orchestr8.master.sources.git import read_commit

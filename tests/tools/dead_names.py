@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
-TOP_DIRECTORIES = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
+TOP_DIRECTORIES = ("orchestr8", "tests", "docs", "systemd", "bundle", ".ci")
 
 _FILE = re.compile(r"(?<![\w/.:*{}<>$=-])(?:[\w.-]+/)*[\w-]+\.(?:py|md)\b(?![/\w(-])")
 _DIRECTORY = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")

@@ -17,7 +17,7 @@ def select(*changed):
 
 
 def test_every_source_file_is_in_an_area():
-    sources = [file for file in FILES if file.startswith(("orchestr8/", "distribution/", "systemd/"))]
+    sources = [file for file in FILES if file.startswith(("orchestr8/", "bundle/", "systemd/"))]
     assert len(sources) > 1000
     assert [file for file in sources if not selection.areas_of(file)] == [], "add them to tests/runner/areas.py"
 

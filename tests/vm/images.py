@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from distribution.build_support import run
-from distribution.downloads import DEBIAN_ARCHITECTURES, debian_sources
+from bundle.build_support import run
+from bundle.downloads import DEBIAN_ARCHITECTURES, debian_sources
 from orchestr8.distributions.table import DEBIAN
 from orchestr8.util.trees import remove_tree
 from tests.install import debian

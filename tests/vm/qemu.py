@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from distribution.build_support import run
+from bundle.build_support import run
 from tests.support.isolation import isolate
 from tests.vm.images import Image
 

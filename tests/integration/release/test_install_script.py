@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from distribution import publish, signing
+from bundle import publish, signing
 from orchestr8.release.keys import SigningKey
 from orchestr8.version import VERSION
 from tests.fakes.releases import KEY, small_release

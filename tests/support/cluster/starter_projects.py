@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from distribution.downloads import debian_sources
+from bundle.downloads import debian_sources
 from tests.install.debian import kept
 
 _PACKAGES = "python3-venv,python3-pip,python-is-python3,npm,nginx-light,ca-certificates"

@@ -109,7 +109,7 @@ def test_memory_cgroup_remedy_extends_the_line_that_a_raspberry_pi_boots_with(tm
 
 
 def test_launcher_finds_the_authorities_of_every_distribution():
-    words = (ROOT / "distribution/launcher.sh").read_text().split()
+    words = (ROOT / "bundle/launcher.sh").read_text().split()
     assert {each.authorities for each in KNOWN} <= set(words)
 
 

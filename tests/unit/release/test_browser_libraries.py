@@ -3,8 +3,8 @@
 import pytest
 from packageurl import PackageURL
 
-from distribution import bundled
-from distribution.build_support import SOURCE, BuildError
+from bundle import bundled
+from bundle.build_support import SOURCE, BuildError
 
 FILES = {
     str(path.relative_to(SOURCE)): path.read_bytes()

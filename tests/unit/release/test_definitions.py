@@ -2,8 +2,8 @@
 
 from packageurl import PackageURL
 
-from distribution import bundled
-from distribution.build_support import SOURCE
+from bundle import bundled
+from bundle.build_support import SOURCE
 
 
 def test_the_definitions_are_components_with_their_licences():

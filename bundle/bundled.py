@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from distribution.build_support import BuildError, run, sha256
-from distribution.downloads import Program
+from bundle.build_support import BuildError, run, sha256
+from bundle.downloads import Program
 from orchestr8.master.ingress.gateway import installation as gateway
 from orchestr8.master.storage.snapshots import installation as snapshots
 from orchestr8.release import tree

@@ -7,8 +7,8 @@ import uuid
 from collections.abc import Sequence
 from typing import Any
 
-from distribution.build_support import sha256
-from distribution.bundled import Component
+from bundle.build_support import sha256
+from bundle.bundled import Component
 from orchestr8.release.file import Release
 
 

@@ -11,9 +11,9 @@ import os
 import tempfile
 from pathlib import Path
 
-from distribution.build_support import SOURCE, run
-from distribution.bundled import LICENSES
-from distribution.downloads import DEBIAN_ARCHITECTURES
+from bundle.build_support import SOURCE, run
+from bundle.bundled import LICENSES
+from bundle.downloads import DEBIAN_ARCHITECTURES
 from orchestr8.cli.host.packages import PRESET, PRESET_FILE
 from orchestr8.cli.main import main
 from orchestr8.cli.shell import man_pages

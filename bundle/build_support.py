@@ -15,7 +15,7 @@ SOURCE = Path(__file__).resolve().parents[1]
 
 _CACHE_ENTRIES = 4  # cached results of each kind
 _PACKING = (
-    *("distribution/bundled.py", "distribution/binary.py"),
+    *("bundle/bundled.py", "bundle/binary.py"),
     *("orchestr8/release/archive.py", "orchestr8/release/tree.py"),
 )
 

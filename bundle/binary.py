@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from distribution import bundled, downloads
-from distribution.build_support import SOURCE, Cache, run
-from distribution.bundled import Bundle, Component
+from bundle import bundled, downloads
+from bundle.build_support import SOURCE, Cache, run
+from bundle.bundled import Bundle, Component
 from orchestr8.release import file, tree
 from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.keys import SigningKey

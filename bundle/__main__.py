@@ -1,4 +1,4 @@
-"""Builds all release artefacts into one directory. `make dist` runs this as ``python -m distribution``."""
+"""Builds all release artefacts into one directory. `make dist` runs this as ``python -m bundle``."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 
 import click
 
-from distribution import binary, deb, downloads, sbom, signing
-from distribution.build_support import SOURCE, BuildError, Cache
+from bundle import binary, deb, downloads, sbom, signing
+from bundle.build_support import SOURCE, BuildError, Cache
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import file
 from orchestr8.release.keys import SigningKey, key_id
@@ -67,4 +67,4 @@ def _build(directory: Path, cache: Cache, architecture: str, key: SigningKey) ->
 
 
 if __name__ == "__main__":
-    main(prog_name="python -m distribution")
+    main(prog_name="python -m bundle")

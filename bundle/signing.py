@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from distribution.build_support import sha256
+from bundle.build_support import sha256
 from orchestr8.release.keys import SigningKey
 
 DEFAULT_KEY = Path("~/.config/orchestr8/private-signing-key.pem")

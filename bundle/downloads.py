@@ -18,7 +18,7 @@ from typing import NamedTuple
 from packaging.markers import Marker
 from rattler import Channel
 
-from distribution.build_support import SOURCE, BuildError, Cache, run, sha256
+from bundle.build_support import SOURCE, BuildError, Cache, run, sha256
 
 DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 

@@ -1,6 +1,6 @@
 """Gathers the builds of all architectures into the files of a published release, with its install script and notes.
 
-The release workflow runs this as ``python -m distribution.publish`` and uploads the result.
+The release workflow runs this as ``python -m bundle.publish`` and uploads the result.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from pathlib import Path
 
 import click
 
-from distribution import signing
-from distribution.build_support import SOURCE, BuildError
+from bundle import signing
+from bundle.build_support import SOURCE, BuildError
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import file, tree
 from orchestr8.release.keys import SigningKey, key_id
@@ -101,4 +101,4 @@ def _release_notes(version: str, url: str, key: SigningKey) -> str:
 
 
 if __name__ == "__main__":
-    main(prog_name="python -m distribution.publish")
+    main(prog_name="python -m bundle.publish")

@@ -1,4 +1,4 @@
-"""Packs the CRDs of an upstream checkout: ``python -m distribution.definitions gateway|snapshots CHECKOUT``."""
+"""Packs the CRDs of an upstream checkout: ``python -m bundle.definitions gateway|snapshots CHECKOUT``."""
 
 from __future__ import annotations
 
