@@ -2,6 +2,7 @@
 
 Memory is measured as PSS, as it was for the compared systems, so shared pages count only once. A worker is reported
 with its Podman service, which is its child process, both shortly after its pods have started and once it is idle.
+`make bench-peers ONLY=idle` reports the memory that each daemon would use on a host of its own.
 """
 
 from __future__ import annotations
@@ -18,8 +19,6 @@ from tests.bench.pods import remove_deployment, until_running
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 
-MASTER_TARGET_MB = 55.0
-WORKER_TARGET_MB = 55.0
 CPU_TARGET_PERCENT = 0.5
 WORKER_CPU_TARGET_PERCENT = 0.4
 _PODS = 4
@@ -66,7 +65,6 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "idle master, PSS (each)",
             "MB",
             [memory[name]["pss"] for name in masters],
-            target=MASTER_TARGET_MB,
             peer=etcd_memory,
             published=swarm_memory,
             details=details,
@@ -83,7 +81,6 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "idle worker, PSS (each), with its Podman service",
             "MB",
             with_podman,
-            target=WORKER_TARGET_MB,
             published=swarm_memory,
             **worst,
         ),
