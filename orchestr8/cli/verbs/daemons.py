@@ -32,7 +32,6 @@ from orchestr8.cli.host.local_master import (
 )
 from orchestr8.cli.renamed import keep_former_name
 from orchestr8.errors import ConfigError, Orchestr8Error
-from orchestr8.util.code_metadata import discard_code_metadata
 from orchestr8.util.names import host_name
 
 if TYPE_CHECKING:
@@ -213,7 +212,7 @@ def master(ctx: click.Context, /, **options: Any) -> None:
             config.load_master, options["config"], flags=_flags("master", options, name=options["name"])
         )
         settings = load()
-        with _loading_master():  # load the settings first, so that an invalid setting is reported immediately
+        with _loading_role():  # load the settings first, so that an invalid setting is reported immediately
             from orchestr8.master.main import run_master
 
         async def role(lifetime: Lifetime) -> None:
@@ -272,19 +271,10 @@ def _loading_role() -> Iterator[None]:
         from orchestr8 import config, supervise
 
         with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-            discard_code_metadata()  # now, so that the role's code reuses the memory
-            gc.freeze()
             yield
     finally:
         gc.freeze()
         gc.enable()
-
-
-@contextmanager
-def _loading_master() -> Iterator[None]:
-    with _loading_role():
-        yield
-        discard_code_metadata()
 
 
 def _run_daemon(
