@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from typing import Any
 
 import trio
@@ -19,7 +19,6 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.applications.controller import APPLICATION_CONTROLLER
-from orchestr8.master.applications.edits import application_jobs
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.clones.jobs import CLONE_JOBS
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
@@ -33,9 +32,8 @@ from orchestr8.master.ingress.outages import outage_jobs
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
-from orchestr8.master.operation_types import OPERATION_TYPES
-from orchestr8.master.operations.requested import requested_operations
-from orchestr8.master.operations.runner import JobSource, run_operations
+from orchestr8.master.operations.requested import OperationType, requested_operations
+from orchestr8.master.operations.runner import JobSource, LeaderJob, run_operations
 from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.storage.jobs import STORAGE_JOBS
 from orchestr8.master.trust.keeper import TrustKeeper
@@ -43,13 +41,26 @@ from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
+
+def _import_operation_types() -> Mapping[str, OperationType]:
+    from orchestr8.master.operation_types import OPERATION_TYPES
+
+    return OPERATION_TYPES
+
+
+def _application_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
+    from orchestr8.master.applications.edits import application_jobs
+
+    return application_jobs(deps)
+
+
 JOB_SOURCES = (
-    requested_operations(OPERATION_TYPES),
+    requested_operations(_import_operation_types),
     *STORAGE_JOBS,
     *CLONE_JOBS,
     IMAGE_JOBS,
     MAINTENANCE_JOBS,
-    JobSource("the edit of an application", application_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
+    JobSource("the edit of an application", _application_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
     JobSource("the check of a site that is down", outage_jobs, subjects=(STORED_KIND,)),
 )
 

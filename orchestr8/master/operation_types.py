@@ -1,11 +1,21 @@
-"""The types of operations that users can request. Each type's code loads when its first operation runs."""
+"""The types of operations that users can request. The leader imports this module for its first operation."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, REWIND, ROLLBACK, WATCH
+from orchestr8.api.operation import (
+    BACKUP,
+    DATABASE_RESTORE,
+    DATABASE_UPGRADE,
+    MOVE,
+    RELEASE,
+    RESTORE,
+    REWIND,
+    ROLLBACK,
+    WATCH,
+)
 from orchestr8.master.applications.release import perform_release
 from orchestr8.master.applications.undo import undo_release
 from orchestr8.master.applications.watch import perform_watch
@@ -15,11 +25,14 @@ from orchestr8.master.databases.restore import perform_database_restore, undo_da
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade
 from orchestr8.master.drain.operation import perform_drain, undo_drain
 from orchestr8.master.operations.declarations import (
+    declare_backup,
     declare_clone,
     declare_database_restore,
     declare_drain,
     declare_release,
+    declare_replacement,
     declare_rewind,
+    declare_rollback,
     declare_upgrade,
     declare_watch,
 )
@@ -27,10 +40,17 @@ from orchestr8.master.operations.requested import OperationType
 from orchestr8.master.rewind.operation import perform_rewind, undo_rewind
 from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
 from orchestr8.master.storage.access.lock_steps import release_all_step
-from orchestr8.master.storage.jobs import STORAGE_OPERATIONS
+from orchestr8.master.storage.backups.jobs import perform_backup
+from orchestr8.master.storage.rollback.runner import perform_rollback, undo_rollback
+from orchestr8.master.storage.transfer.manager import undo_replacement
+from orchestr8.master.storage.transfer.move import perform_move
+from orchestr8.master.storage.transfer.restore import perform_restore
 
 OPERATION_TYPES = {
-    **STORAGE_OPERATIONS,
+    BACKUP: OperationType(perform_backup, declare_backup),
+    RESTORE: OperationType(perform_restore, declare_replacement, undo_replacement, release_all_step),
+    MOVE: OperationType(perform_move, declare_replacement, undo_replacement, release_all_step),
+    ROLLBACK: OperationType(perform_rollback, declare_rollback, undo_rollback, release_all_step),
     RELEASE: OperationType(perform_release, declare_release, undo_release),
     WATCH: OperationType(perform_watch, declare_watch, undo_release, is_cluster_wide=True),  # it takes no turn
     DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),

@@ -90,7 +90,10 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
         from orchestr8.master.state import lock
 
         with _loading_role():
+            from orchestr8.master import optional_features
             from orchestr8.up import run_up
+
+            optional_features.import_if_replaceable()
 
         host = name or host_name()
         base = data_dir or config.STATE_DIR
@@ -213,7 +216,10 @@ def master(ctx: click.Context, /, **options: Any) -> None:
         )
         settings = load()
         with _loading_role():  # load the settings first, so that an invalid setting is reported immediately
+            from orchestr8.master import optional_features
             from orchestr8.master.main import run_master
+
+            optional_features.import_if_replaceable()
 
         async def role(lifetime: Lifetime) -> None:
             (Path(settings.master.data_dir) / config.UP_FILE).unlink(

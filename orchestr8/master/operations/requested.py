@@ -116,14 +116,16 @@ class OperationType(NamedTuple):
     is_cluster_wide: bool = False
 
 
-def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
+def requested_operations(load_types: Callable[[], Mapping[str, OperationType]]) -> JobSource:
     """Return the source whose jobs are the unfinished Operations of users."""
 
     arbiters = WeakKeyDictionary[ApiStore, Arbiter]()  # each leadership term has its own store
 
     def jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
-        view, arbiter = deps.store.view(), arbiters.setdefault(deps.store, Arbiter(types))
+        view = deps.store.view()
         for each in unfinished_requests(view):
+            types = load_types()
+            arbiter = arbiters.setdefault(deps.store, Arbiter(types))
             # A new key interrupts the present attempt, unless that has committed.
             key = each.obj.metadata.uid, is_cancelled(view, each), predates_restore(view, each.status.revision)
             yield LeaderJob(key, partial(_advance, deps, types, arbiter, each), each.namespace)

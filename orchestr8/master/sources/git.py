@@ -27,7 +27,6 @@ from orchestr8.master.sources.programs import check_program
 from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
 from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec, redirected_url
 from orchestr8.master.sources.render.messages import RenderContext, Rendered
-from orchestr8.master.sources.rendering import render
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.outbound.proxies import ProxyError
 from orchestr8.util import limited_programs
@@ -95,6 +94,8 @@ async def read_commit(
     context: RenderContext = _NO_CONTEXT,
 ) -> Commit:
     """Return the newest commit. If the branch or tag has not moved, return ``known`` without fetching."""
+    from orchestr8.master.sources.rendering import render
+
     async with _workspace(spec, guard) as directory:
         async with _fetching(directory, spec, secret, guard) as git:
             reference = await _newest_reference(git, spec)

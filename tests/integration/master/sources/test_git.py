@@ -225,7 +225,7 @@ async def test_directory_is_removed_whatever_rendering_left_in_it(repository, mo
         (directory / "link").symlink_to(repository.directory)
         raise SourceFailure("rendering timed out", "")
 
-    monkeypatch.setattr(git, "render", render)
+    monkeypatch.setattr("orchestr8.master.sources.rendering.render", render)
     repository.commit({"a.yaml": config_map("a")})
     assert "rendering timed out" in await failure_of(repository)
     assert not list((tmp_path / "scratch").iterdir()) and (repository.directory / "a.yaml").exists()

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from orchestr8.master import optional_features
+
 LOAD_ROLE = """
 import sys, orchestr8.__main__
 from orchestr8.cli.verbs import daemons
@@ -19,7 +21,8 @@ NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.verbs.masters", "orches
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("role", "unneeded"), [("master", {"dns", "pyrage", "requests"}), ("worker", {"jwt", "pysyncobj"})]
+    ("role", "unneeded"),
+    [("master", {"dns", "pyrage", "requests", *optional_features.MODULES}), ("worker", {"jwt", "pysyncobj"})],
 )
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
