@@ -69,12 +69,12 @@ class Cluster:
         self.connect()
         self.wait_masters()
 
-    def start_first_master(self) -> dict[Host, str]:
+    def start_first_master(self, *init_options: str) -> dict[Host, str]:
         """Initialise and start the first master. Return the join command of each other master."""
         first, *others = self.masters
         members = [f"--member={host.name}={host_port(host.ip, RPC_PORT)}" for host in others]
         init = [*self._program(first.name), "master", "init", f"--name={first.name}", f"--address={first.ip}", *members]
-        printed = first.run(init).stdout
+        printed = first.run([*init, *init_options]).stdout
         self.start_master(first.name)
         self._wait_listening(first)
         lines = [found[0] for found in _JOIN_LINE.finditer(printed) if "--master" in found[0]]

@@ -10,7 +10,7 @@ from orchestr8.client import access
 from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS
 from tests.bench.peers.app import NAME_VARIABLE, PORT, Version
 from tests.bench.peers.driver import CPU_MILLICORES, MASTERS, MEMORY_MIB, WORKERS, Driver, run_on_each
-from tests.cluster.api import NODES, is_ready
+from tests.cluster.api import NODES, is_ready, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
 from tests.cluster.lab import Host, Lab
 
@@ -29,11 +29,14 @@ class Orchestr8Driver(Driver):
         return f"orchestr8 {ours} with Podman {podman}"
 
     def install(self) -> None:
-        lines = self._cluster.start_first_master()
+        lines = self._cluster.start_first_master(f"--kubeconfig={self._cluster.kubeconfig}")
         run_on_each(list(lines), lambda master: self._join(master, lines[master]))
-        self._cluster.connect()
+        first = self.masters[0]
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
-        run_on_each(self.workers, lambda worker: self._join(worker, self._create_token()))
+        until("the masters have a quorum", lambda: self.request("GET", NODES), holds=bool)
+        options = f"--uses={len(self.workers)}", f"--kubeconfig={self._cluster.kubeconfig}"
+        line = first.run([ORCHESTR8, "token", "create", *options]).stdout
+        run_on_each(self.workers, lambda worker: self._join(worker, line))
 
     def restart(self, host: Host) -> None:
         (self._cluster.start_master if host in self.masters else self._cluster.start_worker)(host.name)
@@ -63,7 +66,7 @@ class Orchestr8Driver(Driver):
         self.send(master, "POST", CONFIG_MAPS, {"metadata": {"name": name}, "data": {"a": "b"}}, timeout_seconds)
 
     def find_leader(self) -> Host:
-        return self.lab[self._cluster.leader()]
+        return self.lab[until("a master leads", lambda: self.request("GET", _STATUS)["leader"], holds=bool)]
 
     def read_term(self) -> int:
         return max(self.request("GET", _STATUS, master=master)["term"] for master in self.masters)
@@ -83,9 +86,6 @@ class Orchestr8Driver(Driver):
             return reports
 
         return count
-
-    def _create_token(self) -> str:
-        return self._cluster.cli("token", "create", f"--address={self.masters[0].ip}:{RPC_PORT}")
 
     def _join(self, host: Host, line: str) -> None:
         self._cluster.join(host.name, line)
