@@ -54,7 +54,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     await trio.to_thread.run_sync(functools.partial(requirements.check, own_podman=not worker.podman_socket))
     run_dir = Path(worker.run_dir)
     towards = "" if worker.address else host_address.route_target(split_address(worker.masters[0])[0])
-    masters = functools.partial(known_masters, directory, worker.masters)
+    masters = functools.partial(link.known_masters, directory, worker.masters)
     own = WorkerIdentity(directory / "pki", identity, masters, clock, rng)
     podman = functools.partial(
         open_podman,
@@ -114,10 +114,3 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 lifetime.extend_stop(worker.stop_grace_seconds)
                 await shutdown.leave()
             nursery.cancel_scope.cancel()
-
-
-def known_masters(directory: Path, configured: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the last reported master addresses, followed by the configured ones. Blocking."""
-    file = directory / link.MASTERS_FILE
-    reported = link.load_addresses(file.read_bytes() if file.is_file() else None)
-    return tuple(dict.fromkeys((*reported, *configured)))

@@ -33,9 +33,9 @@ from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, is_repli
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.images import garbage_collection, loaded_images, pull_records
+from orchestr8.worker.agent.masters.link import known_masters
 from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.agent.plugins.volume_links import remove_links
-from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime import apparmor, pod_cgroups
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, LABEL_POD_UID

@@ -26,7 +26,7 @@ def as_administrator(settings: MasterSettings) -> Iterator[Cluster]:
 @contextmanager
 def as_node(settings: WorkerSettings) -> Iterator[Cluster]:
     """Connect as this host's node, which may access itself and its pods. Raises ConfigError."""
-    from orchestr8.worker.main import known_masters
+    from orchestr8.worker.agent.masters.link import known_masters
 
     directory = Path(settings.worker.data_dir)
     identity = files.load_identity(directory / "pki")

@@ -16,7 +16,6 @@ from orchestr8.cli.host import adoption, setup_marker
 from orchestr8.pki import files
 from orchestr8.raft.files.disk import IDENTITY
 from orchestr8.util.names import host_name
-from orchestr8.worker.network import host_address
 
 ADDRESS_REQUIRED = "specify --address, the IP address at which other hosts reach this one"
 
@@ -100,6 +99,8 @@ def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
 
 def detect_address(preferred: str) -> str:
     """Return ``preferred`` if this host has that address, or else the address of its default route."""
+    from orchestr8.worker.network import host_address
+
     address = trio.run(host_address.initial_node_ip, preferred, host_address.TEST_NET_IP)
     if ipaddress.ip_address(address).is_loopback:
         raise click.UsageError(ADDRESS_REQUIRED)

@@ -11,7 +11,7 @@ from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS
 from tests.bench.peers.app import NAME_VARIABLE, PORT, Version
 from tests.bench.peers.driver import CPU_MILLICORES, MASTERS, MEMORY_MIB, WORKERS, Driver, run_on_each
 from tests.cluster.api import NODES, is_ready, until
-from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
+from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.lab import Host, Lab
 
 _STATUS = "/orchestr8/v1/status"

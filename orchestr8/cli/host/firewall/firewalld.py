@@ -11,12 +11,10 @@ import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
 from orchestr8.cli.host.firewall.services import NAMES, WORKER, FirewallService
 from orchestr8.cli.host.units import call
 from orchestr8.doctor.firewall import FIREWALLD, active_firewall
 from orchestr8.util.atomic_files import replace_file
-from orchestr8.worker.network.pod_links import GATEWAY
 
 DIRECTORY = Path("/etc/firewalld")
 _ZONE = "orchestr8"
@@ -67,6 +65,9 @@ def remove() -> list[str]:
 
 def files(services: Sequence[FirewallService], already_open: set[str]) -> dict[str, str]:
     """Return the contents of our files by relative path, each after the files that it refers to."""
+    from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
+    from orchestr8.worker.network.pod_links import GATEWAY
+
     result = {}
     for service in services:
         ports = [f'<port port="{port}" protocol="{protocol}"/>' for port, protocol in service.ports]

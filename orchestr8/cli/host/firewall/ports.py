@@ -16,8 +16,6 @@ from orchestr8.cli.failures import file_failure, require_root
 from orchestr8.cli.host.firewall import firewalld, ufw
 from orchestr8.cli.host.firewall.services import INGRESS, INGRESS_PORTS, FirewallService, needed_services
 from orchestr8.doctor.firewall import OPEN_PORTS, UFW, active_firewall, is_firewalld_down
-from orchestr8.worker.network import host_address
-from orchestr8.worker.network.commands import CommandRunner
 
 
 def offer_to_open(roles: Collection[str], address: str, *, consent: bool | None, starts: bool = True) -> bool:
@@ -115,6 +113,9 @@ def _is_in_use(port: int) -> bool:
 
 async def _links(services: Sequence[FirewallService], address: str) -> dict[str, str]:
     """Return the link on which each service's clients arrive: Ingress is public, but the cluster may be private."""
+    from orchestr8.worker.network import host_address
+    from orchestr8.worker.network.commands import CommandRunner
+
     links = await host_address.list_links(CommandRunner())
     public = await host_address.initial_node_ip("", host_address.TEST_NET_IP)
     outer = host_address.link_with_address(public, links) or {}

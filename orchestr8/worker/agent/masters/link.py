@@ -8,6 +8,7 @@ addresses are always tried too, because they may be the only ones that still res
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -112,6 +113,13 @@ class MasterAddresses:
 
     def dump(self) -> bytes:
         return msgspec.json.encode(self.reported)
+
+
+def known_masters(directory: Path, configured: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the last reported master addresses, followed by the configured ones. Blocking."""
+    file = directory / MASTERS_FILE
+    reported = load_addresses(file.read_bytes() if file.is_file() else None)
+    return tuple(dict.fromkeys((*reported, *configured)))
 
 
 def load_addresses(data: bytes | None) -> tuple[str, ...]:

@@ -27,3 +27,10 @@ NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.verbs.masters", "orches
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
     assert set(loaded) & (NEVER_AT_STARTUP | unneeded) == set()
+
+
+@pytest.mark.slow
+def test_setup_commands_do_not_import_the_daemons() -> None:
+    script = "import sys, orchestr8.cli.verbs.init_new, orchestr8.worker.agent.masters.link; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    assert set(loaded) & {"orchestr8.worker.main", "orchestr8.worker.network.base", "orchestr8.api.kinds"} == set()
