@@ -14,7 +14,7 @@ from orchestr8.errors import DeadlineExceeded, Unavailable
 
 MASTERS_PATH = "/orchestr8/v1/masters"
 RECONNECT_SECONDS = 60.0
-_POLL_SECONDS = 0.5
+_SHORTEST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.1, 0.5
 
 Document = dict[str, Any]
 
@@ -55,7 +55,7 @@ def master_wait_reason(cluster: Cluster, name: str, *, must_vote: bool) -> str:
 def wait_while(pending: Callable[[], str], timeout_seconds: float, hint: str) -> None:
     """Poll ``pending`` and show its result until it returns "", tolerating unreachable masters. Raises Failure."""
     clock = command_deps().clock
-    deadline = clock.monotonic_seconds() + timeout_seconds
+    started = clock.monotonic_seconds()
     with output.ProgressLine() as progress:
         while True:
             try:
@@ -64,7 +64,7 @@ def wait_while(pending: Callable[[], str], timeout_seconds: float, hint: str) ->
                 reason = "no master is reachable"
             if not reason:
                 return
-            if clock.monotonic_seconds() >= deadline:
+            if (elapsed := clock.monotonic_seconds() - started) >= timeout_seconds:
                 raise Failure(f"timed out after {output.format_duration(timeout_seconds)}: {reason}", hint, TIMED_OUT)
             progress.update(reason)
-            clock.sleep(_POLL_SECONDS)
+            clock.sleep(min(max(_SHORTEST_POLL_SECONDS, elapsed / 20), _LONGEST_POLL_SECONDS))

@@ -5,10 +5,13 @@ tests/install/ covers the same commands on hosts with systemd.
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 
 from orchestr8.api.well_known import REBOOTS_FROM
+from orchestr8.cli import node_control
 from orchestr8.cli.node_control import master_on
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.apiserver.messages import ClientCertificate
@@ -245,3 +248,12 @@ def test_master_is_also_matched_to_a_node_by_address():
     node = {"metadata": {"name": "w1"}, "status": {"addresses": [{"address": "fd00::1"}]}}
     assert master_on(node, masters) is masters[0]
     assert master_on({"metadata": {"name": "w1"}}, masters) is None
+
+
+@pytest.mark.parametrize(("ready_at", "delay", "polls"), [(1.05, 0.1, 11), (300, 0.5, 650)])
+def test_quick_start_is_noticed_soon_and_slow_start_is_polled_rarely(monkeypatch, ready_at, delay, polls):
+    pauses = []
+    clock = SimpleNamespace(monotonic_seconds=lambda: sum(pauses), sleep=pauses.append)
+    monkeypatch.setattr(node_control, "command_deps", lambda: SimpleNamespace(clock=clock))
+    node_control.wait_while(lambda: "starting" if sum(pauses) < ready_at else "", 600, "")
+    assert ready_at <= sum(pauses) <= ready_at + delay and len(pauses) <= polls
