@@ -5,8 +5,9 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 
-from orchestr8.master.apiserver.deps import AdminRoute, ApiDeps, Call, OwnRoute
+from orchestr8.master.apiserver.deps import AdminRoute, ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import AnyResponse
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.dashboard import join_token
 from orchestr8.master.dashboard.sessions import BrowserSessions
@@ -32,6 +33,7 @@ _FEATURE_ROUTES = (
 
 def _import_handler(name: str) -> OwnRoute:
     """Import the handler of a large feature on its first request. See optional_features.py."""
+    answer: OwnRoute
     match name:
         case "app-releases":
             from orchestr8.master.applications.route import answer
