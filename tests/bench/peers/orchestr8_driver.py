@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import compileall
 import json
 from collections.abc import Callable
 from typing import Any
 
 from orchestr8.client import access
+from tests.bench.machine import ROOT
 from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS
 from tests.bench.peers.app import NAME_VARIABLE, PORT, Version
 from tests.bench.peers.driver import CPU_MILLICORES, MASTERS, MEMORY_MIB, WORKERS, Driver, run_on_each
@@ -23,6 +25,8 @@ class Orchestr8Driver(Driver):
     def __init__(self, lab: Lab) -> None:
         super().__init__(lab)
         self._cluster = Cluster(lab, MASTERS, WORKERS)
+        # An installed version has bytecode. With PYTHONDONTWRITEBYTECODE, a clone would compile at every start.
+        compileall.compile_dir(ROOT / "orchestr8", quiet=1)
 
     def describe(self) -> str:
         ours, podman = (self.workers[0].run([each, "--version"]).stdout.split()[-1] for each in (ORCHESTR8, "podman"))
