@@ -115,7 +115,7 @@ async def open_store(
         nursery.start_soon(_save_commit_index, driver, disk, recovered.founding)
         nursery.start_soon(transport.run)
         nursery.start_soon(store.run)
-        nursery.start_soon(_rejoin_if_needed, settings, network, disk, random, driver, transport)
+        nursery.start_soon(_rejoin_if_needed, settings, network, disk, random, driver, transport, rejoining.empty_peers)
         nursery.start_soon(_record_replacement, me, disk, transport)
         try:
             yield store
@@ -149,7 +149,13 @@ async def _known_members(disk: Disk) -> Members:
 
 
 async def _rejoin_if_needed(
-    settings: RaftSettings, network: Network, disk: Disk, random: Random, driver: Driver, transport: PeerTransport
+    settings: RaftSettings,
+    network: Network,
+    disk: Disk,
+    random: Random,
+    driver: Driver,
+    transport: PeerTransport,
+    empty: rejoin.EmptyPeers,
 ) -> None:
     """Rejoin the cluster if this master has lost its data or the cluster has moved to a new epoch.
 
@@ -159,7 +165,7 @@ async def _rejoin_if_needed(
     own_address = settings.members[me]
     others = settings.others
     if driver.replica.may_have_lost_data:
-        if await rejoin.has_lost_data(network, others, random):
+        if await rejoin.has_lost_data(network, others, random, empty):
             _log.warning("the cluster exists, but this master's directory is empty; fetching a fresh copy")
             await foundings.prepare(disk, await rejoin.retry_replacement(network, others, own_address, random))
             raise foundings.ReopenStore(f"{me} is rejoining as a new member")

@@ -28,6 +28,7 @@ from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.util.retries import Backoff
+from orchestr8.util.wakeup import Wakeup
 
 _REQUEST_TIMEOUT_SECONDS = 5.0
 _FIRST_PAUSE_SECONDS = (0.2, 0.5)
@@ -57,6 +58,14 @@ FOUNDED = RpcCall[None, bool]("raft.founded", MASTERS)
 REPLACE = RpcCall[ReplacementRequest, Members]("raft.replace", MASTERS)
 
 
+class EmptyPeers:
+    """The peers whose directories have been empty at some time since this master started."""
+
+    def __init__(self) -> None:
+        self.names: set[str] = set()
+        self.peer_started = Wakeup()
+
+
 class RejoinService:
     """RPC service for rejoining masters. ``change`` works like ReplicatedStore.change_members."""
 
@@ -66,11 +75,15 @@ class RejoinService:
         members: Callable[[], Members],
         change: Callable[[MemberChange], Awaitable[Members]],
     ) -> None:
+        self.empty_peers = EmptyPeers()
         self._founded = founded
         self._members = members
         self._change = change
 
-    async def serve_founded(self, _peer: RpcPeer, _params: None) -> bool:
+    async def serve_founded(self, peer: RpcPeer, _params: None) -> bool:
+        # Only an empty master asks. By our next poll it may have voted, which would look as if we had lost our data.
+        self.empty_peers.names.add(peer.short_name)
+        self.empty_peers.peer_started.set()
         return self._founded()
 
     async def serve_replace(self, peer: RpcPeer, request: ReplacementRequest) -> Members:
@@ -111,23 +124,25 @@ async def retry_replacement(network: Network, others: Mapping[str, str], own_add
         backoff = _REPLACEMENT_BACKOFF.following(backoff)
 
 
-async def has_lost_data(network: Network, others: Mapping[str, str], random: Random) -> bool:
+async def has_lost_data(network: Network, others: Mapping[str, str], random: Random, empty: EmptyPeers) -> bool:
     """Return whether a master with an empty directory has lost its data.
 
     This keeps polling the peers until their responses settle the question.
     """
-    empty: set[str] = set()
     backoff = random.uniform(*_FIRST_PAUSE_SECONDS)
     while True:
         for name, address in sorted(others.items()):
-            founded = None if name in empty else await _is_founded(network, address)
-            if founded:
+            founded = None if name in empty.names else await _is_founded(network, address)
+            if founded and name not in empty.names:
                 return True
             if founded is False:
-                empty.add(name)
-        if is_majority(len(empty) + 1, len(others) + 1):
+                empty.names.add(name)
+        if is_majority(len(empty.names & others.keys()) + 1, len(others) + 1):
             return False
-        await trio.sleep(backoff)
+        with trio.move_on_after(backoff):
+            while not empty.names >= others.keys():
+                await empty.peer_started.wait()
+            await trio.sleep(_FIRST_PAUSE_SECONDS[0])  # let the last peer ask the others before any of them votes
         backoff = _POLL_BACKOFF.following(backoff)
 
 
