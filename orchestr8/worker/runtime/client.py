@@ -193,6 +193,14 @@ class PodmanClient:
         self._api = APIClient(base_url=f"unix://{socket_path}", version=API_PREFIX.split("/")[1].removeprefix("v"))
         self._api.trust_env = False  # otherwise every call searches for proxy settings and a .netrc file
         self._calls, self._removals = _CallQueue(), _CallQueue()
+        self._info: Any = None
+        self._info_lock = trio.Lock()
+
+    async def read_info(self) -> Any:
+        """Return Podman's configuration. It is cached, because the call costs as much CPU as minutes of idling."""
+        async with self._info_lock:
+            self._info = self._info or (await self.call("GET", "/info")).json()
+            return self._info
 
     async def call(
         self,

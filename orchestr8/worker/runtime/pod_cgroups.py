@@ -52,8 +52,6 @@ class PodGroups:
 
     def __init__(self, client: PodmanClient) -> None:
         self._client = client
-        self._manager = ""
-        self._manager_lock = trio.Lock()
 
     async def parent(self, pod_uid: str | None) -> str:
         """Return the name of the pod's cgroup or, for None, of the cgroup for all pods."""
@@ -75,10 +73,7 @@ class PodGroups:
         await trio.to_thread.run_sync(_remove, groups)
 
     async def _group(self, pod_uid: str | None) -> _Group:
-        async with self._manager_lock:  # the call is slow, so it is made only once
-            if not self._manager:
-                self._manager = (await self._client.call("GET", "/info")).json()["host"]["cgroupManager"]
-        systemd = self._manager == "systemd"
+        systemd = (await self._client.read_info())["host"]["cgroupManager"] == "systemd"
         if pod_uid is None:
             return _all_pods(systemd=systemd)
         # A pod that was started before an upgrade keeps its group, so that its containers still share one limit.

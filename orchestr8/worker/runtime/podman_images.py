@@ -242,9 +242,9 @@ class PodmanImages:
             self._must_reload = False
 
     async def directory(self) -> str:
-        """Return Podman's image directory. It is cached, because the call costs as much CPU as minutes of idling."""
+        """Return Podman's image directory."""
         if not self._directory:
-            self._directory = str((await self._client.call("GET", "/info")).json()["store"]["graphRoot"])
+            self._directory = str((await self._client.read_info())["store"]["graphRoot"])
             self._client.idle.storage = self._directory
         return self._directory
 
