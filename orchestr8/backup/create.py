@@ -108,9 +108,7 @@ def create_backup_of_stopped_master(
 def program_build() -> str:
     """Return an id that changes whenever any module changes. The first call blocks for tens of milliseconds."""
     package = Path(orchestr8.__file__).parent
-    digest = hashlib.blake2b(digest_size=8)
     with ConfinedDirectory(package) as tree:  # a Path for every file would take over a megabyte of the heap
-        sources = sorted(each.relative_path for each in tree.walk(one_file_system=False) if each.name.endswith(".py"))
-    for name in sources:
-        digest.update(b"%s\0%s\0" % (name.encode(), (package / name).read_bytes()))
-    return digest.hexdigest()
+        sources = (each for each in tree.walk(one_file_system=False) if each.name.endswith(".py"))
+        times = sorted((each.relative_path, each.status().st_mtime_ns) for each in sources)
+    return hashlib.blake2b(msgspec.json.encode([__version__, times]), digest_size=8).hexdigest()
