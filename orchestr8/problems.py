@@ -20,6 +20,7 @@ WARNING: Final = "warning"  # everything works, but is degraded or at risk
 FAILURE: Final = "failure"  # an application is down, or a part of the cluster itself does not work
 CLUSTER = "cluster"  # the subject of a problem that concerns no single host or object
 PROBLEMS_SHOWN = 20  # per reason; the rest are only counted
+_REPEATS_SHOWN = 5
 _SUMMARY_CHARS = 76  # fits an indented line of an 80-column terminal
 _SUMMARY_WORDS_MIN = 4  # a shorter first clause only names the subject, as in "container web: ..."
 _CLAUSE_END = re.compile(r"[:;.] |, (?=so |but )| (?=\([^)]{30})|\n")
@@ -201,26 +202,31 @@ def merged(measured: Sequence[Problem], known: Sequence[Problem]) -> list[Proble
 
 
 def shown(problems: Iterable[Problem]) -> list[Problem]:
-    """Return at most ``PROBLEMS_SHOWN`` problems per reason, plus a summary problem that counts the rest."""
-    counts = Counter[str]()
+    """Return at most ``PROBLEMS_SHOWN`` problems per reason, plus a summary problem that counts the rest.
+
+    Fewer are shown of those that differ only in their host.
+    """
+    counts, omitted, repeats = Counter[str](), Counter[str](), Counter[tuple[str, str]]()
     kept = []
     omitted_failures = set()
     for each in problems:
-        counts[each.reason] += 1
-        if counts[each.reason] <= PROBLEMS_SHOWN:
+        repeats[each.cause, each.remedy] += bool(each.hosts)
+        if counts[each.reason] < PROBLEMS_SHOWN and repeats[each.cause, each.remedy] <= _REPEATS_SHOWN:
+            counts[each.reason] += 1
             kept.append(each)
-        elif each.severity == FAILURE:
+            continue
+        omitted[each.reason] += 1
+        if each.severity == FAILURE:
             omitted_failures.add(each.reason)
     return kept + [
         Problem(
             reason=reason,
-            cause=f"{count - PROBLEMS_SHOWN} more problems like these ({reason})",
+            cause=f"{count} more problems like these ({reason})",
             hurts=CLUSTER,
-            remedy="orchestr8 doctor --json",
+            remedy="orchestr8 doctor --all --json",
             severity=FAILURE if reason in omitted_failures else WARNING,
         )
-        for reason, count in counts.items()
-        if count > PROBLEMS_SHOWN
+        for reason, count in omitted.items()
     ]
 
 

@@ -26,6 +26,7 @@ from orchestr8.raft.membership.members import INVITED
 from orchestr8.util.terminal_text import sanitized
 
 _HOSTS_PER_TABLE = 5
+_DETAILED_HOSTS = 10  # a larger cluster gets one row for each check
 _NO_MASTER = "NoMasterAnswers"
 _NO_CLUSTER = (Orchestr8Error, click.ClickException, OSError)  # a missing kubeconfig, or missing permissions
 
@@ -137,8 +138,11 @@ def _unreachable_problem(error: Orchestr8Error) -> Problem:
 
 
 def _show(report: DoctorReport) -> None:
-    for first in range(0, len(report.hosts), _HOSTS_PER_TABLE):
-        _show_hosts(report.hosts[first : first + _HOSTS_PER_TABLE])
+    if len(report.hosts) > _DETAILED_HOSTS:
+        _show_summary(report.hosts)
+    else:
+        for first in range(0, len(report.hosts), _HOSTS_PER_TABLE):
+            _show_hosts(report.hosts[first : first + _HOSTS_PER_TABLE])
     if report.pairs:
         by_check: dict[str, list[PairResult]] = defaultdict(list)
         for each in report.pairs:
@@ -163,6 +167,19 @@ def _show_hosts(hosts: Sequence[HostResults]) -> None:
     names = dict.fromkeys(name for checks in results for name in checks)
     rows = [["role", *roles], *([name, *(_cell(checks.get(name)) for checks in results)] for name in names)]
     output.TextTable(["CHECK", *(host.name for host in hosts)], as_written=True).show(rows)
+    echo()
+
+
+def _show_summary(hosts: Sequence[HostResults]) -> None:
+    passed: dict[str, dict[str, bool]] = defaultdict(dict)
+    for host in hosts:
+        passed["responding"][host.name] = not host.not_checked
+        for check in host.checks:
+            passed[check.name][host.name] = not check.problems
+    output.TextTable(["Check", "Passed", "Problems on"]).show(
+        [name, f"{sum(results.values())} of {len(results)}", listed([h for h in results if not results[h]]) or "-"]
+        for name, results in passed.items()
+    )
     echo()
 
 

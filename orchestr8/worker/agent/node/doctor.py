@@ -20,6 +20,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 
+_PATHS_MAX = 100  # the results of all pairs would not fit in the memory of a large cluster's master
 _SURVEY_SECONDS = 35.0  # after this, respond without the overlay results before the master times out
 
 
@@ -35,6 +36,9 @@ def examination_service(
             nonlocal overlay
             with trio.move_on_after(_SURVEY_SECONDS), contextlib.suppress(NetworkFailed):
                 overlay = await network.survey_overlay()
+                if len(overlay.paths) > _PATHS_MAX:
+                    worst = sorted(overlay.paths, key=lambda each: each.passing_bytes)[:_PATHS_MAX]
+                    overlay = msgspec.structs.replace(overlay, paths=tuple(worst))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey)

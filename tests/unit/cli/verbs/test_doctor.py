@@ -90,3 +90,23 @@ def test_host_without_a_cluster_gets_only_local_checks(cli):
     cli.kubeconfig.unlink()
     result = cli("doctor --json")
     assert (result.exit_code, json.loads(result.stdout)["hosts"][0]["name"]) == (0, "here")
+
+
+def test_fifty_hosts_with_the_same_problem_fit_on_one_screen(cli, api):
+    problems = [msgspec.structs.replace(SLOW, hurts=f"node w{number}") for number in range(47)]
+    answers = [*(answer(each.subject.name, each) for each in problems), *(answer(f"m{number}") for number in range(3))]
+    api.canned[DOCTOR] = (200, as_json(doctor_report(answers, (), ())))
+    text = cli("doctor --all").stdout
+    assert all(each in text for each in ("50 of 50", "3 of 50", "42 more problems like these", "Found 47 warnings."))
+    assert len(text.splitlines()) < 24
+
+
+def test_status_of_a_large_cluster_lists_only_the_nodes_that_need_attention(cli, api):
+    nodes = [
+        {"name": f"w{number}", "ready": number != 7, "schedulable": number != 9, "podCIDR": "", "version": ""}
+        for number in range(47)
+    ]
+    api.canned[STATUS] = (200, {"quorum": True, "nodes": nodes})
+    text = cli("status").stdout
+    assert [line.split()[0] for line in text.splitlines() if line.startswith("w")] == ["w7", "w9"]
+    assert "Nodes: 46 of 47 Ready" in text
