@@ -126,7 +126,7 @@ async def run_role(
     """
     # While a thread is writing a snapshot, the event loop must not wait long for the GIL after each system call.
     sys.setswitchinterval(_SWITCH_SECONDS)
-    gc.set_threshold(_YOUNG_OBJECTS, 3)
+    gc.set_threshold(_YOUNG_OBJECTS, 3, 1_000)  # full collections stall a large master, so _manage_memory paces them
     heap.use_one_arena()
     sockets = KeptSockets(environment.notify_socket, environment.sockets)
     with extended_start_timeout(environment.notify_socket) as started:

@@ -27,7 +27,7 @@ from orchestr8.rpc.tcp_state import ReportsTcpState, TcpState
 from orchestr8.rpc.tls import TlsStream
 from orchestr8.util.wakeup import next_tick
 
-_READ_BYTES = 64 * limits.KIB
+_READ_BYTES, _WRITE_BYTES = 64 * limits.KIB, 32 * limits.KIB
 _CLOSE_TIMEOUT_SECONDS = 1.0  # time allowed for sending the final frame and closing the transport
 
 
@@ -158,7 +158,7 @@ class RpcConnection:
             while True:
                 data = self._protocol.data_to_send()
                 if data:
-                    await self._transport.send_all(data)
+                    await self._send_in_chunks(data)
                     self._outbox_space.unpark_all()
                 else:
                     await self._work.park()
@@ -166,6 +166,12 @@ class RpcConnection:
                         await self._tls.send_all(b"")  # flush any bytes that _write_now left unsent
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             self._close(self._connection_lost_error(error))
+
+    async def _send_in_chunks(self, data: bytes) -> None:
+        """OpenSSL's buffer never shrinks, so it must not hold a whole message for each of a thousand connections."""
+        size = _WRITE_BYTES if self._tls is not None else len(data)
+        for start in range(0, len(data), size):
+            await self._transport.send_all(data[start : start + size])
 
     async def _keep_alive(self) -> None:
         while True:

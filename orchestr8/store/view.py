@@ -53,7 +53,10 @@ class View:
 
     def pods_on(self, node: str) -> builtins.list[Pod]:
         """Return the pods bound to the node, including finished ones."""
-        return [_as(Pod, stored) for stored in self._index.on_node(node)]
+        return [_as(Pod, stored) for stored in self.stored_pods_on(node)]
+
+    def stored_pods_on(self, node: str) -> builtins.list[StoredObject]:
+        return self._index.on_node(node)
 
     def services_holding(self, address: str | tuple[int, str]) -> builtins.list[Service]:
         """Return the Services with this cluster IP, or this node port: (number, protocol)."""
@@ -178,8 +181,8 @@ class PastView(View):
         super().__init__(index, history, revision)
         self._undone = undone
 
-    def pods_on(self, node: str) -> builtins.list[Pod]:
-        return [_as(Pod, stored) for stored in self._in_order("Pod", None) if node_of(stored) == node]
+    def stored_pods_on(self, node: str) -> builtins.list[StoredObject]:
+        return [stored for stored in self._in_order("Pod", None) if node_of(stored) == node]
 
     def kinds(self) -> builtins.list[str]:
         candidates = {*super().kinds(), *(key.kind for key in self._undone)}

@@ -8,6 +8,7 @@ keys. Pure: time is an argument, in monotonic seconds.
 from __future__ import annotations
 
 import math
+from collections import OrderedDict
 from heapq import heapify, heappop, heappush
 from itertools import count
 
@@ -21,7 +22,7 @@ class KeyQueue:
 
     def __init__(self, pause_seconds: float) -> None:
         self._pause_seconds = pause_seconds
-        self._due: dict[Key, None] = {}
+        self._due: OrderedDict[Key, None] = OrderedDict()  # emptying a dict from the front takes quadratic time
         self._at: dict[Key, float] = {}
         self._cooling_down: dict[Key, bool] = {}  # True if the key changed during its cooldown
         self._held_until: dict[Key, float] = {}

@@ -104,7 +104,7 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader, clock: 
     by_kind: dict[str, list[_Worker]] = {}  # valid until the set of kinds in the cluster changes
     while True:
         since = store.revision
-        _resync(workers, store)
+        await _resync(workers, store, clock)
         try:
             async with store.watch(since) as changes:
                 async for batch in changes:
@@ -127,13 +127,15 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader, clock: 
 async def _resync_periodically(workers: Sequence[_Worker], store: StateReader, clock: Clock) -> None:
     while True:
         await clock.sleep_unless_stepped(FULL_PASS_SECONDS)  # a step outdates every plan's ``wake_at``
-        _resync(workers, store)
+        await _resync(workers, store, clock)
 
 
-def _resync(workers: Sequence[_Worker], store: StateReader) -> None:
-    view = store.view()
+async def _resync(workers: Sequence[_Worker], store: StateReader, clock: Clock) -> None:
     for worker in workers:
-        worker.queue_all_keys(view)
+        started = clock.processor_seconds()
+        worker.queue_all_keys(store.view())
+        if clock.processor_seconds() - started >= SLICE_SECONDS:  # many controllers read every pod
+            await trio.lowlevel.checkpoint()
 
 
 class _Context:

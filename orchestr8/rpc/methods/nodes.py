@@ -120,13 +120,13 @@ class VolumeDirectoryReportsParams(msgspec.Struct, frozen=True):
     words: list[VolumeDirectoryReport]
 
 
-class ContainerUsage(msgspec.Struct, frozen=True, array_like=True):
+class ContainerUsage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     cpu_nanocores: int
     memory_bytes: int
 
 
-class PodUsage(msgspec.Struct, frozen=True, array_like=True):
+class PodUsage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     uid: str
     containers: Annotated[tuple[ContainerUsage, ...], msgspec.Meta(max_length=_CONTAINERS_MAX)] = ()
 

@@ -65,6 +65,7 @@ KINDS = frozenset(
 ObjectKey = tuple[str, str, str]  # kind, namespace, name
 ASSIGNMENTS_FILE = "assignments"
 _SAVE_SECONDS = 0.5
+_SAVE_BYTES_PER_SECOND = 300_000  # for changes elsewhere in the cluster, which never stop in a large one
 _SAVE_RETRY_SECONDS = 10.0  # retry delay after a failure, such as a full disk
 
 
@@ -308,6 +309,7 @@ class AssignmentStore:
         self._assignments = assignments
         self._host = host
         self._unsaved = Wakeup()
+        self._own_change = trio.Event()
 
     @classmethod
     async def open(cls, host: Host) -> Self:
@@ -331,6 +333,8 @@ class AssignmentStore:
             get_logger().error(
                 "cannot decode an object; keeping its previous version", object=f"{kind} {namespace}/{name}", why=why
             )
+        if any(message.get(each) for each in ("objects", "put", "gone")):
+            self._own_change.set()
         if self._assignments.pending is None:
             self._unsaved.set()
         return self._assignments.pending is None
@@ -341,17 +345,28 @@ class AssignmentStore:
     def save_final_status(self, pod: PodName, status: PodStatus) -> None:
         """Save a pod's final status, so that a restarted agent does not rerun it even if no master knows the result."""
         self._assignments = self._assignments.with_status(pod, status)
+        self._own_change.set()
         self._unsaved.set()
 
     async def save_changes(self) -> None:
         """Save the assignments to disk after every change. Runs until cancelled."""
         while True:
             await self._unsaved.wait()
-            try:
-                generation = self._assignments.settings().spec.security.encryption_key_generation or FIRST
-                await self._host.save_encrypted(ASSIGNMENTS_FILE, self._assignments.dump(), generation)
-            except VolumeFailed as error:
-                get_logger().error("failed to save the assignments; a restart will need a master", why=error.message)
-                self._unsaved.set()
-                await trio.sleep(_SAVE_RETRY_SECONDS)
+            self._own_change = trio.Event()
+            pause_seconds = await self._save() / _SAVE_BYTES_PER_SECOND - _SAVE_SECONDS
             await trio.sleep(_SAVE_SECONDS)
+            if pause_seconds > 0:
+                with trio.move_on_after(pause_seconds):
+                    await self._own_change.wait()
+
+    async def _save(self) -> int:
+        """Return the number of bytes that were saved."""
+        data, security = self._assignments.dump(), self._assignments.settings().spec.security
+        try:
+            await self._host.save_encrypted(ASSIGNMENTS_FILE, data, security.encryption_key_generation or FIRST)
+        except VolumeFailed as error:
+            get_logger().error("failed to save the assignments; a restart will need a master", why=error.message)
+            self._unsaved.set()
+            await trio.sleep(_SAVE_RETRY_SECONDS)
+            return 0
+        return len(data)

@@ -120,6 +120,8 @@ class ObjectSelection:
         if name and (self.namespace is not None or not self.kind.namespaced):
             stored = view.stored(kind, self.namespace or "", name)
             return [stored] if stored is not None else []
+        if kind == "Pod" and (node := self.required_value("spec.nodeName")):
+            return [each for each in view.stored_pods_on(node) if self.namespace in (None, each.namespace)]
         if self.namespace is not None and self._can_use_label_index() and not self._needs_conversion:
             return view.stored_matching(kind, self.namespace, self.labels)
         return view.stored_list(kind, self.namespace)

@@ -26,7 +26,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus, Taint
-from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition
+from orchestr8.api.machinery.conditions import condition_status, find_condition, has_condition, replace_condition
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.default_tolerations import has_default_tolerations
 from orchestr8.api.pods.pod import Pod, Toleration
@@ -72,14 +72,15 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     is_overdue = detector.is_silent(key.name, now)
     silent = is_overdue and not detector.keeps_readiness(view, node, now)
     silence = _silence_message(key.name, now, detector) if silent else None
-    is_mass = not silent and not node.is_ready and is_mass_failure(view, key.name, now, detector)
+    reports_unready = not silent and condition_status(node, "Ready") not in ("True", "Unknown")
+    is_mass = reports_unready and is_mass_failure(view, key.name, now, detector)
     updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
     writes: list[Write] = [Update(updated)] if updated != node else []
     is_untroubled = updated.is_ready and not _evicting_taints(updated) and not _has_unready_marks(view, key.name)
     pods = [] if is_untroubled else [pod for pod in view.pods_on(key.name) if not pod.has_finished]
     evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
     # This check reads every node, and a silent node is reconciled every second, so it runs only before an eviction.
-    if silent and evicted and is_mass_failure(view, key.name, now, detector):
+    if evicted and not updated.is_ready and is_mass_failure(view, key.name, now, detector):
         evicted, due_at = _evictions(view, updated, pods, silent, True, now, detector)
     events = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted

@@ -19,7 +19,7 @@ import msgspec
 
 from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.conditions import find_condition, transition_time
-from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.meta import LabelSelector, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import COMPLETED_PODS
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
@@ -140,8 +140,12 @@ def all_keys(view: View) -> Iterable[Key]:
 
 def _potential_owners(view: View, cls: type[PodSet], orphan: Object) -> Iterator[Key]:
     if isinstance(orphan, Pod) and orphan.metadata.labels:
+        labels = orphan.metadata.labels
         for each in view.list(cls, orphan.metadata.namespace):
-            if selectors.from_workload(each.spec.selector).matches(orphan.metadata.labels):
+            selector = each.spec.selector
+            if isinstance(selector, LabelSelector) and not selector.match_labels.items() <= labels.items():
+                continue  # much cheaper than building the selector, and a namespace can have hundreds
+            if selectors.from_workload(selector).matches(labels):
                 yield key_of(each)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import zlib
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -24,7 +25,7 @@ from orchestr8.master.status.problems.nodes import scarce_pod_ranges
 from orchestr8.problems import FAILURE, WARNING
 from orchestr8.rpc.methods.nodes import NODE_ASSIGNMENTS, AssignmentsParams
 from orchestr8.rpc.packs import unpack
-from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from tests.support.nodes.fakes import FakeStore, key_of, masters
 
@@ -211,3 +212,20 @@ def test_status_names_a_wider_pod_range_before_the_default_runs_out(nodes, sever
     problems = list(scarce_pod_ranges(store.view(), "10.70.0.0/16"))
     assert [each.severity for each in problems] == severities
     assert all("network.cluster_cidr" in each.remedy and "10.68.0.0/14" in each.remedy for each in problems)
+
+
+async def test_worker_saves_a_large_state_promptly_only_for_its_own_changes(autojump_clock):
+    def changes(obj):
+        return {"revision": 1, "put": [{"kind": obj.kind, "data": codec.encode(obj)}]}
+
+    host = AsyncMock()
+    store, saves = AssignmentStore(host, Assignments()), []
+    elsewhere = {"revision": 1, "packs": [public_objects.pack(changes(endpoints("web", "x" * 1_500_000)))]}
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(store.save_changes)
+        for message, seconds in ((elsewhere, 1), (elsewhere, 1), (changes(pod("web", "w1")), 1), (elsewhere, 5)):
+            store.accept(message)
+            await trio.sleep(seconds)
+            saves.append(host.save_encrypted.await_count)
+        nursery.cancel_scope.cancel()
+    assert saves == [1, 1, 2, 3]
