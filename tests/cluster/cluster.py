@@ -69,14 +69,15 @@ class Cluster:
         self.connect()
         self.wait_masters()
 
-    def start_first_master(self, *init_options: str) -> dict[Host, str]:
+    def start_first_master(self, *init_options: str, waits: bool = True) -> dict[Host, str]:
         """Initialise and start the first master. Return the join command of each other master."""
         first, *others = self.masters
         members = [f"--member={host.name}={host_port(host.ip, RPC_PORT)}" for host in others]
         init = [*self._program(first.name), "master", "init", f"--name={first.name}", f"--address={first.ip}", *members]
         printed = first.run([*init, *init_options]).stdout
         self.start_master(first.name)
-        self._wait_listening(first)
+        if waits:
+            self._wait_listening(first)
         lines = [found[0] for found in _JOIN_LINE.finditer(printed) if "--master" in found[0]]
         return dict(zip(others, lines, strict=True))
 
@@ -99,6 +100,13 @@ class Cluster:
     def join(self, name: str, line: str) -> None:
         """Run a join command that a master printed on the named host."""
         self._join(self.lab[name], _JOIN_LINE.findall(line)[0])
+
+    def join_and_start(self, name: str, line: str) -> None:
+        """Run a join command with --foreground, which goes on to run the role."""
+        _, address, token, *options = _JOIN_LINE.findall(line)[0].split()
+        self.lab[name].write("/run/join-token", token, 0o600)
+        role = "master" if "--master" in options else "worker"
+        self._start(name, role, ["join", address, "--token-file=/run/join-token", "--foreground", *options])
 
     def start_master(self, name: str) -> None:
         """Start the master on a host that is already set up."""
@@ -224,10 +232,10 @@ class Cluster:
 
         until(f"{master.name} listens", lambda: self.inside(dial), holds=bool)
 
-    def _start(self, name: str, role: str) -> None:
+    def _start(self, name: str, role: str, arguments: Sequence[str] = ()) -> None:
         with (self.lab.directory / f"{name}-{role}.log").open("ab") as log:
             self.processes[f"{name}-{role}"] = self.lab[name].popen(
-                [*self._program(name), role], stdout=log, stderr=subprocess.STDOUT
+                [*self._program(name), *(arguments or [role])], stdout=log, stderr=subprocess.STDOUT
             )
 
     def _program(self, host: str) -> list[str]:

@@ -183,3 +183,20 @@ def test_second_purge_removes_the_cgroup_that_the_first_kept_for_pods(lab_of: Ma
         host.run(["mkdir", group])
         host.run([ORCHESTR8, "uninstall", "--purge", "--pods", "--yes"])
         host.run(["test", "!", "-e", group])
+
+
+def test_join_in_the_foreground_waits_for_the_master_and_runs_the_worker(lab_of):
+    with lab_of("m1", "w1") as lab, Cluster(lab, ["m1"], ["w1"]) as cluster:
+        cluster.start_masters()
+        line = cluster.cli("token", "create", f"--address={lab['m1'].ip}:7443")
+        token = next(word for word in line.split() if word.startswith("o8."))
+        exposed = lab["w1"].run([ORCHESTR8, "join", lab["m1"].ip, token, "--foreground"], check=False)
+        assert exposed.returncode == 2 and "--token-file" in exposed.stderr
+        cluster.stop("m1", "master")
+        lab.fault("m1", "tcp dport 7443 counter reject with tcp reset")
+        cluster.join_and_start("w1", line)
+        until("the worker has tried twice", lambda: lab.fault_packets("m1"), holds=lambda count: count >= 2)
+        lab.heal()
+        cluster.start_master("m1")
+        cluster.wait_nodes()
+        cluster.stop("w1", "worker")

@@ -89,7 +89,7 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
         from orchestr8.cli.host.installation import prepare_for_up
         from orchestr8.master.state import lock
 
-        with _loading_role():
+        with loading_role():
             from orchestr8.master import optional_features
             from orchestr8.up import run_up
 
@@ -215,7 +215,7 @@ def master(ctx: click.Context, /, **options: Any) -> None:
             config.load_master, options["config"], flags=_flags("master", options, name=options["name"])
         )
         settings = load()
-        with _loading_role():  # load the settings first, so that an invalid setting is reported immediately
+        with loading_role():  # load the settings first, so that an invalid setting is reported immediately
             from orchestr8.master import optional_features
             from orchestr8.master.main import run_master
 
@@ -256,7 +256,7 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
             config.load_worker, options["config"], flags=_flags("worker", options, name=options["name"])
         )
         settings = load()
-        with _loading_role():
+        with loading_role():
             from orchestr8.worker.main import run_worker
 
         async def role(lifetime: Lifetime) -> None:
@@ -266,7 +266,7 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
 
 
 @contextmanager
-def _loading_role() -> Iterator[None]:
+def loading_role() -> Iterator[None]:
     """Import a daemon's modules with the garbage collector disabled and systemd's start timeout extended.
 
     The modules are never freed, and scanning them takes a tenth of the startup time. On a slow host, the imports alone

@@ -7,6 +7,7 @@ dependencies, starts the role and waits until it is ready. Otherwise it prints t
 from __future__ import annotations
 
 import dataclasses
+import importlib
 import json
 import socket
 import sys
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from orchestr8.pki.join_tokens import JoinToken
 
 _RPC_PORT = 7443
-_JOIN_SECONDS = 60
+_JOIN_SECONDS, _RETRY_SECONDS = 60, 0.1
 DROP_IN = "10-join.toml"
 _SEE_STATUS = "check the masters' addresses with `orchestr8 status` on a master, and that no firewall blocks the port"
 
@@ -83,6 +84,11 @@ Other users of this host can see a token on the command line while the command i
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory; default: under /var/lib/orchestr8.")
 @click.option("--config-dir", type=click.Path(path_type=Path), help="Configuration directory; default: /etc/orchestr8.")
 @start_option
+@click.option(
+    "--foreground",
+    is_flag=True,
+    help="Without systemd: wait up to a minute for the master, join, and then run the role in this process.",
+)
 @open_ports_option
 @click.option("--force", is_flag=True, help="Join even if this host has joined before.")
 def join(
@@ -98,6 +104,7 @@ def join(
     data_dir: Path | None,
     config_dir: Path | None,
     start: bool | None,
+    foreground: bool,
     open_ports: bool | None,
     force: bool,
 ) -> None:
@@ -111,7 +118,8 @@ def join(
         raise click.UsageError("specify the token either as TOKEN or with --token-file, not both")
     role = "master" if as_master or learner else "worker"
     roles = list(dict.fromkeys([role, "worker"] if also_worker else [role]))
-    starts = wants_start(start, both_roles=len(roles) > 1, has_custom_paths=bool(data_dir or config_dir))
+    daemon = _load_daemon(role, token, has_conflict=bool(start or roles[1:] or config_dir)) if foreground else None
+    starts = not daemon and wants_start(start, both_roles=len(roles) > 1, has_custom_paths=bool(data_dir or config_dir))
     host = name.lower() if name else host_name()
     where = _with_port(address)
     directory = (data_dir or config.STATE_DIR / role) / "pki"
@@ -135,7 +143,7 @@ def join(
             installation.prepare_for(roles, "join", host, data_dir)
         offer_to_open(roles, own_address or source, consent=open_ports, starts=starts)
         if identity is None:
-            joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
+            joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner, waits=foreground)
             joined = dataclasses.replace(joined, masters=reachable_masters(joined.masters, where, target))
             saved_address = chosen_address if role == "master" else own_address
             setup_marker.begin(directory.parent, setup_marker.JOIN)
@@ -149,8 +157,32 @@ def join(
         if starts:
             _start(roles, host, own_address, public_address, must_vote=not learner, restart=identity is None)
         setup_marker.finish(directory.parent)
-    if starts:
-        return
+    if daemon is not None:
+        click.get_current_context().invoke(daemon)
+    elif not starts:
+        _advise_start(role)
+
+
+def _load_daemon(role: str, token_argument: str | None, *, has_conflict: bool) -> click.Command:
+    """Return the role's command. Its code loads before the join, because the master may still be starting too."""
+    from orchestr8.cli.verbs import daemons
+
+    if has_conflict:
+        raise click.UsageError("--foreground cannot be combined with --start, --config-dir or --master --worker")
+    if token_argument is not None:
+        raise click.UsageError(
+            "with --foreground, other users could read TOKEN for as long as it runs: use --token-file"
+        )
+    if role == "worker":
+        require_root("join")
+    with reporting_errors(api_hints=False):
+        require_linux()
+    with daemons.loading_role():
+        importlib.import_module(f"orchestr8.{role}.main")
+    return daemons.master if role == "master" else daemons.worker
+
+
+def _advise_start(role: str) -> None:
     if role == "worker":
         _warn_about_requirements()
     foreground = suggested_commands.as_root(f"{suggested_commands.program()} {role}")
@@ -307,22 +339,33 @@ def _warn_about_requirements() -> None:
 
 
 def _join_cluster(
-    where: str, token: JoinToken, name: str, own_address: str, as_master: bool, learner: bool
+    where: str, token: JoinToken, name: str, own_address: str, as_master: bool, learner: bool, *, waits: bool = False
 ) -> JoinResult:
     import trio
 
     from orchestr8.pki.join import join_as_master, join_as_worker
 
     async def request_join() -> JoinResult:
+        if as_master:
+            address = host_port(own_address, _RPC_PORT)
+            return await join_as_master([where], token, name, [own_address, name], address=address, held=learner)
+        return await join_as_worker([where], token, name)
+
+    async def join_in_time() -> JoinResult:
+        failure = Unavailable(f"no response from {where} within {_JOIN_SECONDS} s")
         with trio.move_on_after(_JOIN_SECONDS):
-            if as_master:
-                address = host_port(own_address, _RPC_PORT)
-                return await join_as_master([where], token, name, [own_address, name], address=address, held=learner)
-            return await join_as_worker([where], token, name)
-        raise Unavailable(f"no response from {where} within {_JOIN_SECONDS} s")
+            while True:
+                try:
+                    return await request_join()
+                except Unavailable as error:
+                    if not waits:
+                        raise
+                    failure = error
+                await trio.sleep(_RETRY_SECONDS)
+        raise failure
 
     try:
-        return trio.run(request_join)
+        return trio.run(join_in_time)
     except Unavailable as error:
         raise Failure(error.message, _SEE_STATUS, UNREACHABLE) from error
 

@@ -33,14 +33,14 @@ class Orchestr8Driver(Driver):
         return f"orchestr8 {ours} with Podman {podman}"
 
     def install(self) -> None:
-        lines = self._cluster.start_first_master(f"--kubeconfig={self._cluster.kubeconfig}")
-        run_on_each(list(lines), lambda master: self._join(master, lines[master]))
+        lines = self._cluster.start_first_master(f"--kubeconfig={self._cluster.kubeconfig}", waits=False)
+        run_on_each(list(lines), lambda master: self._cluster.join_and_start(master.name, lines[master]))
         first = self.masters[0]
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
         until("the masters have a quorum", lambda: self.request("GET", NODES), holds=bool)
         options = f"--uses={len(self.workers)}", f"--kubeconfig={self._cluster.kubeconfig}"
         line = first.run([ORCHESTR8, "token", "create", *options]).stdout
-        run_on_each(self.workers, lambda worker: self._join(worker, line))
+        run_on_each(self.workers, lambda worker: self._cluster.join_and_start(worker.name, line))
 
     def restart(self, host: Host) -> None:
         (self._cluster.start_master if host in self.masters else self._cluster.start_worker)(host.name)
@@ -90,10 +90,6 @@ class Orchestr8Driver(Driver):
             return reports
 
         return count
-
-    def _join(self, host: Host, line: str) -> None:
-        self._cluster.join(host.name, line)
-        self.restart(host)
 
 
 def _build_deployment(app: str, version: Version, replicas: int) -> dict[str, Any]:

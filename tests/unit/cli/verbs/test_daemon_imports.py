@@ -12,7 +12,7 @@ from orchestr8.master import optional_features
 LOAD_ROLE = """
 import sys, orchestr8.__main__
 from orchestr8.cli.verbs import daemons
-with daemons._loading_role():
+with daemons.loading_role():
     import orchestr8.{role}.main
 print(*sys.modules)
 """
