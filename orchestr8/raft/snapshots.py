@@ -61,7 +61,7 @@ class Snapshots:
         if new_entries <= 0:
             return False
         log_bytes_max = min(
-            max(limits.LOG_BYTES_BEFORE_SNAPSHOT_MIN, state.json_bytes), limits.LOG_BYTES_BEFORE_SNAPSHOT
+            max(limits.LOG_BYTES_BEFORE_SNAPSHOT_MIN, state.json_bytes // 2), limits.LOG_BYTES_BEFORE_SNAPSHOT
         )
         return (
             new_entries > limits.LOG_ENTRIES_BEFORE_SNAPSHOT
@@ -99,7 +99,7 @@ class Snapshots:
         journal = self.replica.journal
         journal.members.set_base(head.index, head.members)
         entries, size = limits.LOG_ENTRIES_KEPT_AFTER_SNAPSHOT, limits.LOG_BYTES_KEPT_AFTER_SNAPSHOT
-        size = 0 if self.low_on_space else min(size, self.replica.state.json_bytes // 4 + limits.LOG_BYTES_KEPT_MIN)
+        size = 0 if self.low_on_space else min(size, self.replica.state.json_bytes // 8 + limits.LOG_BYTES_KEPT_MIN)
         journal.compact(journal.compaction_index(head.index, entries, size))
         for name in journal.take_obsolete_segments():
             await faultpoints.reach("while_forgetting", self.replica.me)

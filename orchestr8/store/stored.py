@@ -33,7 +33,7 @@ from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Invalid, NotFound
 from orchestr8.store.command import Key
-from orchestr8.store.shared_specs import SharedSpecs
+from orchestr8.store.shared_pod_parts import SharedPodParts
 from orchestr8.store.weight import weight_of
 
 _DEPTH = limits.STORED_JSON_DEPTH
@@ -43,7 +43,7 @@ _UNCOMPRESSED_BYTES = 256 * limits.KIB  # of the most recently replaced versions
 _GROUP_BYTES = 32 * limits.KIB  # decompressing this much takes as long as decoding one pod
 _EVENT_BYTES, _EVENT_WINDOW_BITS = 2 * limits.KIB, -12  # the window holds the dictionary and the Event
 _EVENTS_PER_DICTIONARY = 100
-_SHARED_POD_BYTES = 16 * limits.KIB  # bounds the specs that are remembered after their pods are gone
+_SHARED_POD_BYTES = 16 * limits.KIB  # bounds the pods that are remembered after their deletion
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _ONE_BRACKET_TYPE = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS = bytes(set(range(256)) - set(b'{}[]"'))
@@ -164,8 +164,8 @@ class DecodedCache:
         self._compressor.add(stored)
 
     @cached_property
-    def specs(self) -> SharedSpecs:
-        return SharedSpecs()
+    def pod_parts(self) -> SharedPodParts:
+        return SharedPodParts()
 
     @cached_property
     def events(self) -> DecodedCache:
@@ -284,7 +284,7 @@ def _new_stored_object(key: Key, revision: int, json: bytes, obj: Object, decode
     """Create a StoredObject. Kinds and namespaces repeat often, so they are interned."""
     kind, namespace = sys.intern(key.kind), sys.intern(key.namespace)
     if isinstance(obj, Pod) and len(json) <= _SHARED_POD_BYTES:
-        obj = decoded.specs.share(obj)
+        obj = decoded.pod_parts.share(obj)
     decoded = decoded.events if kind == "Event" else decoded
     stored = StoredObject(kind, namespace, key.name, revision, json, weight_of(json), obj, weakref.ref(decoded))
     decoded.add(stored)

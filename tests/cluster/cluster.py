@@ -104,9 +104,9 @@ class Cluster:
     def join_and_start(self, name: str, line: str) -> None:
         """Run a join command with --foreground, which goes on to run the role."""
         _, address, token, *options = _JOIN_LINE.findall(line)[0].split()
-        self.lab[name].write("/run/join-token", token, 0o600)
+        self.lab[name].write("/root/join-token", token, 0o600)
         role = "master" if "--master" in options else "worker"
-        self._start(name, role, ["join", address, "--token-file=/run/join-token", "--foreground", *options])
+        self._start(name, role, ["join", address, "--token-file=/root/join-token", "--foreground", *options])
 
     def start_master(self, name: str) -> None:
         """Start the master on a host that is already set up."""

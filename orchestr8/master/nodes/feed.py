@@ -35,7 +35,7 @@ from orchestr8.util.wakeup import Wakeup
 _log = structlog.get_logger("orchestr8.nodes")
 _NEEDED_BY_PODS = ("ConfigMap", "Namespace", "PersistentVolumeClaim", "ResourceClaim", "RuntimeClass", "Secret")
 _FEEDS_AT_ONCE = 25
-_TURN_SECONDS = 0.002  # for each woken feed, which limits a broadcast to 500 messages a second
+_TURN_SECONDS = 0.002  # for each node, which limits all masters together to 500 messages a second
 _FULL_STATES_AT_ONCE = 16  # each holds up to a megabyte in buffers
 _FULL_STATE_TURN_SECONDS = 1.0  # after this, a slow worker no longer holds up the others
 
@@ -184,10 +184,11 @@ class Feeds:
             await self._broadcast_due.wait()
             self._seal()
             feeds = [feed for feed in self._all() if feed.has_updates]
+            nodes_per_feed = max(1, self._store.view().count("Node") / max(1, len(self._feeds)))
             for first in range(0, len(feeds), _FEEDS_AT_ONCE):
                 for feed in (woken := feeds[first : first + _FEEDS_AT_ONCE]):
                     feed.due.set()
-                await trio.sleep(len(woken) * _TURN_SECONDS)
+                await trio.sleep(len(woken) * _TURN_SECONDS * nodes_per_feed)
 
     def _seal(self) -> None:
         if self._public.unsealed_since is not None:
