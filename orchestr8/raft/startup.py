@@ -169,7 +169,7 @@ async def _rejoin_if_needed(
             _log.warning("the cluster exists, but this master's directory is empty; fetching a fresh copy")
             await foundings.prepare(disk, await rejoin.retry_replacement(network, others, own_address, random))
             raise foundings.ReopenStore(f"{me} is rejoining as a new member")
-        driver.replica.confirm_data_complete(trio.current_time())
+        driver.replica.confirm_data_complete(trio.current_time(), are_all_new=empty.names >= others.keys())
         driver.wake()
     id = foundings.new_id(random)
     while True:

@@ -263,9 +263,11 @@ class Replica(ReplicaStatus):
         self._update_members()
         return True
 
-    def confirm_data_complete(self, now: float) -> None:
+    def confirm_data_complete(self, now: float, *, are_all_new: bool = False) -> None:
         """Start participating in Raft, now that this master is known not to have lost data."""
         self.may_have_lost_data = False
+        if are_all_new:  # there is no leader to wait for
+            self.election.leader_unreachable(now)
         self.tick(now)
 
     # -- output ------------------------------------------------------------------------------------------------

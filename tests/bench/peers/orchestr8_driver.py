@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import compileall
+import datetime as dt
 import json
+import random
 from collections.abc import Callable
 from typing import Any
 
+from orchestr8.api.encoding import canonical
 from orchestr8.client import access
+from orchestr8.pki import ca, join_tokens
 from tests.bench.machine import ROOT
 from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS
 from tests.bench.peers.app import NAME_VARIABLE, PORT, Version
 from tests.bench.peers.driver import CPU_MILLICORES, MASTERS, MEMORY_MIB, WORKERS, Driver, run_on_each
 from tests.cluster.api import NODES, is_ready, until
-from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
+from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
 from tests.cluster.lab import Host, Lab
 
 _STATUS = "/orchestr8/v1/status"
@@ -38,9 +42,18 @@ class Orchestr8Driver(Driver):
         first = self.masters[0]
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
         until("the masters have a quorum", lambda: self.request("GET", NODES), holds=bool)
-        options = f"--uses={len(self.workers)}", f"--kubeconfig={self._cluster.kubeconfig}"
-        line = first.run([ORCHESTR8, "token", "create", *options]).stdout
+        line = f"orchestr8 join {first.ip}:{RPC_PORT} {self._create_token()}"
         run_on_each(self.workers, lambda worker: self._cluster.join_and_start(worker.name, line))
+
+    def _create_token(self) -> str:
+        """Use the API, as `master init` does under systemd, and as Swarm's driver does."""
+        token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(access.load([self._cluster.kubeconfig]).ca_pem))
+        expires = dt.datetime.now(dt.UTC) + join_tokens.WORKER_TTL
+        secret = join_tokens.stored(token, role="worker", uses=len(self.workers), expires=expires)
+        self.request(
+            "POST", f"/api/v1/namespaces/{join_tokens.NAMESPACE}/secrets", json.loads(canonical.encode(secret))
+        )
+        return token.text()
 
     def restart(self, host: Host) -> None:
         (self._cluster.start_master if host in self.masters else self._cluster.start_worker)(host.name)
