@@ -129,6 +129,10 @@ class Heartbeats:
         ages |= {node: now - until for node, until in self._expected_until.items() if until > now}
         return {node: round(age, 3) for node, age in sorted(ages.items())}
 
+    def skipping(self, now: float) -> dict[str, float]:
+        """Return for how many more seconds each connected node skips heartbeats, in case this master fails."""
+        return {node: round(ahead, 3) for node in self._connected if (ahead := self._last_seen[node] - now) > 0}
+
     # -- updates --------------------------------------------------------------------------------------
 
     def connected(self, node: str, now: float) -> None:
@@ -147,7 +151,14 @@ class Heartbeats:
         """Start the grace period of a node that has announced a worker restart."""
         self._expected_until[node] = now + limits.NODE_RESTART_SECONDS
 
-    def merge_report(self, master: str, ages: Mapping[str, float], now: float, silent: Iterable[str] = ()) -> None:
+    def merge_report(
+        self,
+        master: str,
+        ages: Mapping[str, float],
+        now: float,
+        silent: Iterable[str] = (),
+        skipping: Mapping[str, float] | None = None,
+    ) -> None:
         """Merge another master's report, received as a request or as the response to ours."""
         if master not in self._others:
             return
@@ -157,7 +168,7 @@ class Heartbeats:
         self._silent_by[master] = frozenset(silent)
         self._reported_at[master] = now
         for node, at in last_seen.items():
-            self._last_seen[node] = max(at, self._last_seen.get(node, at))
+            self._last_seen[node] = max(at + (skipping or {}).get(node, 0), self._last_seen.get(node, at))
             if ages[node] >= 0:
                 self._expected_until.pop(node, None)
             elif node not in self._connected:

@@ -50,7 +50,8 @@ class ReportParams(msgspec.Struct, frozen=True):
     """The age in seconds of each worker's last heartbeat.
 
     Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
-    can be discarded. ``silent`` names the nodes whose heartbeats have stopped; older masters do not send it.
+    can be discarded. ``silent`` names the nodes whose heartbeats have stopped, and ``skipping`` holds the seconds
+    for which others will send none. Older masters send neither.
     """
 
     master: str
@@ -58,6 +59,7 @@ class ReportParams(msgspec.Struct, frozen=True):
     number: int
     ages: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)]
     silent: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = ()
+    skipping: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
 
 
 class RelayParams(msgspec.Struct, frozen=True):
@@ -289,14 +291,14 @@ class WorkerSessions:
         self._report_count += 1
         now = trio.current_time()
         ages, silent = self._heartbeats.report(now), tuple(self._heartbeats.silent_nodes(now))
-        return ReportParams(self._me, self._instance, self._report_count, ages, silent)
+        return ReportParams(self._me, self._instance, self._report_count, ages, silent, self._heartbeats.skipping(now))
 
     def _merge_report(self, report: ReportParams) -> None:
         instance, number = self._newest.get(report.master, (0, 0))
         if report.instance == instance and report.number < number:
             return
         self._newest[report.master] = (report.instance, report.number)
-        self._heartbeats.merge_report(report.master, report.ages, trio.current_time(), report.silent)
+        self._heartbeats.merge_report(report.master, report.ages, trio.current_time(), report.silent, report.skipping)
 
     async def _relay(self, peer: RpcPeer, request: RelayParams, stream: TypedStream[Any, Any]) -> None:
         self.check_master(peer)

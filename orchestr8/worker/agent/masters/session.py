@@ -116,13 +116,13 @@ class Session:
                 self._failed_masters.add(address)
                 self._book.move_current_last()
             tried += 1
-            if self._patience_seconds and (lived_seconds > _STABLE_SESSION_SECONDS or tried > len(self._book.others)):
-                await trio.sleep(self._random.uniform(0, self._patience_seconds))
             if lived_seconds > _STABLE_SESSION_SECONDS:
                 tried, pause_seconds = 0, _BACKOFF.first_seconds
             elif tried % (len(self._book.others) + 1) == 0:
                 pause_seconds = _BACKOFF.following(pause_seconds)  # all were tried
                 await trio.sleep(self._random.uniform(0.5, 1.0) * pause_seconds)
+                if self._patience_seconds:
+                    await trio.sleep(self._random.uniform(0, self._patience_seconds))
                 continue
             await trio.sleep(self._random.uniform(0.5, 1.0) * _BACKOFF.first_seconds)
 

@@ -194,9 +194,16 @@ def test_skipped_heartbeats_count_as_received_on_every_master():
     first.connected("w1", 100)
     first.record_heartbeat("w1", 100, next_seconds=3_600)
     assert first.last_seen("w1") == 109
-    for now, expected in ((105, 105), (112, 109)):
-        second.merge_report("m1", first.report(now), now)
-        assert second.last_seen("w1") == expected
+    for now in (101, 105, 112):
+        second.merge_report("m1", first.report(now), now, skipping=first.skipping(now))
+        assert second.last_seen("w1") == 109
+
+
+def test_older_master_sees_a_skipping_node_as_alive():
+    heartbeats = Heartbeats("m1", ("m1", "m2"), 0)
+    heartbeats.connected("w1", 100)
+    heartbeats.record_heartbeat("w1", 100, next_seconds=10)
+    assert (heartbeats.report(105), heartbeats.report(112)) == ({"w1": 0}, {"w1": 3})
 
 
 def test_restarted_master_gives_a_large_cluster_time_to_reconnect():
