@@ -58,7 +58,7 @@ def image() -> None:
 def build(cluster: Cluster, directory: Path, name: str, no_cache: bool) -> None:
     """Build a directory on a node, and print the image's name.
 
-    The image is private to the namespace. It is deleted after six hours unless a workload refers to it.
+    The image is private to the namespace. It is deleted after about a week unless a workload refers to it.
     """
     echo(build_image(cluster, BuildRequest(name=name, directory=directory, no_cache=no_cache)).name)
 

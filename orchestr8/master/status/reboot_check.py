@@ -66,7 +66,7 @@ class RebootCheck:
         rebooter: Rebooter | None,
     ) -> None:
         self._store, self._sessions, self._read_reason, self._rebooter = store, sessions, read_reason, rebooter
-        self._obstacle = "" if rebooter is not None else "it does not run as this release's orchestr8-master.service"
+        self._obstacle = "" if rebooter is not None else "it does not run as this version's orchestr8-master.service"
         self._reason, self._next_check_at = "", -math.inf
 
     def service(self) -> RpcService:

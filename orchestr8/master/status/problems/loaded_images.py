@@ -17,7 +17,7 @@ from orchestr8.store.view import View
 
 _BUILT_NAME = re.compile(r"localhost/(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9._-]+):[0-9a-f]{16}(-[0-9a-f]+)?")
 _PULL_REASONS = ("ErrImagePull", "ImagePullBackOff")
-_UPGRADE = "orchestr8 upgrade FILE  # a node needs this release and restic 0.18 or newer"
+_UPGRADE = "orchestr8 upgrade FILE  # a node needs this version and restic 0.18 or newer"
 
 
 def loaded_image_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
