@@ -32,7 +32,7 @@ from orchestr8.upgrade.paths import UpgradePaths
 RebootReason = Callable[[], Awaitable[str]]
 _CHECK_SECONDS = 60.0
 _RESPONSE_SECONDS = 10.0
-_TOO_OLD = MasterHost(obstacle="it runs an earlier release, which cannot reboot its host: upgrade it first")
+_TOO_OLD = MasterHost(obstacle="it runs an earlier version, which cannot reboot its host: upgrade it first")
 
 _log = structlog.get_logger("orchestr8.master")
 

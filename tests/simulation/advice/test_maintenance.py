@@ -382,7 +382,7 @@ async def test_the_window_stops_at_the_first_failure_of_a_master(
 
 @pytest.mark.parametrize(
     ("count", "words", "reboots"),
-    [(1, "m1, because fewer than three masters", []), (3, "m3, because it runs an earlier release", ["m1", "m2"])],
+    [(1, "m1, because fewer than three masters", []), (3, "m3, because it runs an earlier version", ["m1", "m2"])],
 )
 async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock, monkeypatch, count, words, reboots):
     def service_of_version(check):
@@ -391,6 +391,8 @@ async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock, 
     hosts, service = MasterHosts(), RebootCheck.service
     monkeypatch.setattr(RebootCheck, "service", service_of_version)
     async with operating(masters=count, prepare=hosts.prepare) as operator:
+        if count == 3 and (store := hosts.world.masters["m3"].deps.store).leads:
+            assert await store.transfer_leadership()  # m3 imitates the older version only towards the other masters
         warnings = (await operator.attempt(hosts.window(0, 60))).stderr
         assert ("the window skips master m1" in warnings) == (count == 1)
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
