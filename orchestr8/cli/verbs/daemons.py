@@ -6,15 +6,14 @@ This module turns flags into settings. The daemons themselves are in master/main
 from __future__ import annotations
 
 import functools
-import gc
 import json
 import os
 import select
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -30,6 +29,7 @@ from orchestr8.cli.host.local_master import (
     kubeconfig_path,
     local_authorities,
 )
+from orchestr8.cli.host.role_loading import loading_role
 from orchestr8.cli.renamed import keep_former_name
 from orchestr8.errors import ConfigError, Orchestr8Error
 from orchestr8.util.names import host_name
@@ -263,24 +263,6 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
             await run_worker(settings, lifetime)
 
         _run_daemon(role, load, settings.worker.stop_grace_seconds, role="worker", node=settings.worker.name)
-
-
-@contextmanager
-def loading_role() -> Iterator[None]:
-    """Import a daemon's modules with the garbage collector disabled and systemd's start timeout extended.
-
-    The modules are never freed, and scanning them takes a tenth of the startup time. On a slow host, the imports alone
-    can exceed the start timeout.
-    """
-    gc.disable()
-    try:
-        from orchestr8 import config, supervise
-
-        with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-            yield
-    finally:
-        gc.freeze()
-        gc.enable()
 
 
 def _run_daemon(

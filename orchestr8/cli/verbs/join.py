@@ -21,6 +21,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure, reporting_errors, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.cli.host.public_address import check_master_is_reachable, public_address_option, reachable_masters
+from orchestr8.cli.host.role_loading import loading_role
 from orchestr8.cli.objects.files import read_text
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
@@ -163,10 +164,8 @@ def join(
         _advise_start(role)
 
 
-def _load_daemon(role: str, token_argument: str | None, *, has_conflict: bool) -> click.Command:
+def _load_daemon(role: str, token_argument: str | None, *, has_conflict: bool) -> click.Command | None:
     """Return the role's command. Its code loads before the join, because the master may still be starting too."""
-    from orchestr8.cli.verbs import daemons
-
     if has_conflict:
         raise click.UsageError("--foreground cannot be combined with --start, --config-dir or --master --worker")
     if token_argument is not None:
@@ -177,9 +176,11 @@ def _load_daemon(role: str, token_argument: str | None, *, has_conflict: bool) -
         require_root("join")
     with reporting_errors(api_hints=False):
         require_linux()
-    with daemons.loading_role():
+    with loading_role():
         importlib.import_module(f"orchestr8.{role}.main")
-    return daemons.master if role == "master" else daemons.worker
+    root = click.get_current_context().find_root()
+    assert isinstance(root.command, click.Group)
+    return root.command.get_command(root, role)
 
 
 def _advise_start(role: str) -> None:
