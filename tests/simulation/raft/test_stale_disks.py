@@ -19,6 +19,7 @@ async def _write(cluster: Cluster, name: str, first: int, count: int) -> None:
 
 async def _disk(cluster: Cluster, *names: str) -> dict[str, dict[str, bytes]]:
     """Stop the masters in ``names``, copy their disks, restart them, and return the copies."""
+    await cluster.converge()  # a master that has not received anything yet would leave an empty copy
     await cluster.kill(*names, tear=False)
     copies = {name: dict(cluster.disks[name].files) for name in names}
     await cluster.start(*names)
@@ -66,10 +67,16 @@ async def test_rolled_back_master_does_not_elect_a_leader_that_lacks_writes(
             assert (stale_disk.name, stale_disk.is_behind) == (old, False)
 
 
-async def test_log_with_writes_lost_by_the_majority_is_preserved(autojump_clock: MockClock) -> None:
+_REUSED_TERM = pytest.mark.xfail(strict=True, reason="the majority reuses a term, so Raft takes the logs for equal")
+
+
+@pytest.mark.parametrize("is_leader", [True, pytest.param(False, marks=_REUSED_TERM)])
+async def test_log_with_writes_lost_by_the_majority_is_preserved(autojump_clock: MockClock, is_leader) -> None:
     async with running() as cluster:
         await _write(cluster, await cluster.wait_leader(), 0, 5)
-        newest, *old = cluster.members
+        leader = await cluster.wait_leader()
+        newest = next(name for name in cluster.members if (name == leader) == is_leader)
+        old = [name for name in cluster.members if name != newest]
         copies = await _disk(cluster, *old)
         await _write(cluster, newest, 5, 20)
         await trio.sleep(2)  # let it record the commit index
