@@ -50,8 +50,13 @@ async def test_new_cluster_supports_every_kind_immediately(autojump_clock: MockC
 
 async def test_new_kinds_are_rejected_while_a_master_is_older(autojump_clock: MockClock) -> None:
     async with running() as cluster:
-        make_older(cluster, "m3")
-        await cluster.wait_leader()
+        for name in cluster.members:
+            make_older(cluster, name)
+        if await cluster.wait_leader() == "m3":  # it imitates the older version only towards the other masters
+            await cluster.converge()
+            assert await cluster.stores["m3"].transfer_leadership()
+        for name in ("m1", "m2"):
+            make_older(cluster, name, older=False)
         await cluster.propose("m1", put("known"))
         with pytest.raises(OlderMasters, match=r"kind StatefulSet .* an older version is running on m3"):
             await cluster.propose("m2", new_kind("1"), seconds=10)

@@ -24,7 +24,8 @@ def followers(cluster: Cluster) -> list[str]:
 
 
 def has_new_id(store: ReplicatedStore, name: str) -> bool:
-    return store.members().members[name].id != ""
+    member = store.members().members.get(name)  # a follower may not have learnt yet that it was added again
+    return member is not None and member.id != ""
 
 
 def votes_again(store: ReplicatedStore, name: str) -> bool:
