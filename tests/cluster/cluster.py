@@ -102,7 +102,7 @@ class Cluster:
         self._join(self.lab[name], _JOIN_LINE.findall(line)[0])
 
     def join_and_start(self, name: str, line: str) -> None:
-        """Run a join command with --foreground, which goes on to run the role."""
+        """Run a join command with --foreground, so that the same process then runs the role."""
         _, address, token, *options = _JOIN_LINE.findall(line)[0].split()
         self.lab[name].write("/root/join-token", token, 0o600)
         role = "master" if "--master" in options else "worker"
