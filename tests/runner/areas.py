@@ -27,7 +27,7 @@ AREAS = {
         "cluster/faults cluster/test_masters.py cluster/test_membership.py cluster/test_without_quorum.py",
     ),
     "connections": Area(
-        "rpc pki master/trust cli/verbs/cert.py cli/verbs/join.py cli/verbs/token.py",
+        "rpc pki master/trust cli/verbs/cert.py cli/verbs/join.py cli/host/enrollment.py cli/verbs/token.py",
         "integration/rpc integration/pki simulation/cluster cluster/trust cluster/faults/test_versions.py demo "
         "cluster/test_bad_input.py cluster/test_bootstrap.py cluster/test_certificates.py",
     ),

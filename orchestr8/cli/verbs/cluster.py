@@ -27,8 +27,8 @@ from orchestr8.cli.remote.steps import Hosts
 from orchestr8.cli.renamed import keep_former_name
 from orchestr8.cli.verbs.cluster_address import set_address, unset_address
 from orchestr8.cli.verbs.cluster_maintenance import maintenance
+from orchestr8.cli.verbs.host_setup import open_ports_option
 from orchestr8.cli.verbs.init import restore_options
-from orchestr8.cli.verbs.join import open_ports_option
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.config import CONFIG_DIR, STATE_DIR
 from orchestr8.release import file, keys, tree

@@ -12,7 +12,7 @@ from orchestr8.cli.failures import reporting_errors, require_root, require_writa
 from orchestr8.cli.host.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.host.public_address import public_address_option
 from orchestr8.cli.objects.files import read_text
-from orchestr8.cli.verbs.join import open_ports_option, start_option, wants_start
+from orchestr8.cli.verbs.host_setup import open_ports_option, start_option, wants_start
 from orchestr8.util.linux import require_linux
 
 

@@ -17,9 +17,10 @@ from orchestr8.cli.display.recovery_key import print_recovery_key
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, adoption, first_master, installation, roles, setup_marker, units
+from orchestr8.cli.host.enrollment import DROP_IN
 from orchestr8.cli.host.firewall.ports import offer_to_open
 from orchestr8.cli.host.first_master import ADDRESS_REQUIRED, EarlierSetup, MasterOptions, detect_address
-from orchestr8.cli.verbs.join import DROP_IN, add_worker_to_master, start_advice, write_own_kubeconfig
+from orchestr8.cli.verbs.host_setup import add_worker_to_master, start_advice, write_own_kubeconfig
 from orchestr8.cli.verbs.token import create_token, member_line
 from orchestr8.config import MasterSettings
 from orchestr8.pki import ca, files

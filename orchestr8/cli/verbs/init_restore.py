@@ -27,7 +27,7 @@ from orchestr8.cli.host.firewall.ports import offer_to_open
 from orchestr8.cli.host.first_master import MasterOptions, detect_address
 from orchestr8.cli.host.restore_source import RestoreSource
 from orchestr8.cli.host.restored_cluster import wait_until_serving
-from orchestr8.cli.verbs.join import add_worker_to_master, start_advice, write_own_kubeconfig
+from orchestr8.cli.verbs.host_setup import add_worker_to_master, start_advice, write_own_kubeconfig
 from orchestr8.cli.verbs.token import create_token, member_line
 from orchestr8.config import MasterSettings
 from orchestr8.master.cluster_backups import recovery

@@ -8,48 +8,31 @@ from __future__ import annotations
 
 import dataclasses
 import importlib
-import json
 import socket
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure, reporting_errors, require_root, require_writable
-from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
+from orchestr8.cli.host.enrollment import DROP_IN, RPC_PORT, join_cluster, save_enrollment, settings_toml
 from orchestr8.cli.host.public_address import check_master_is_reachable, public_address_option, reachable_masters
 from orchestr8.cli.host.role_loading import loading_role
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.verbs.host_setup import (
+    add_worker_to_master,
+    open_ports_option,
+    start_advice,
+    start_option,
+    wants_start,
+    write_own_kubeconfig,
+)
 from orchestr8.client.access import default_kubeconfig
-from orchestr8.errors import ConfigError, Unavailable
-from orchestr8.upgrade.systemd import unit_of
+from orchestr8.errors import ConfigError
 from orchestr8.util.linux import require_linux
-from orchestr8.util.names import host_name, host_port, with_port
-
-if TYPE_CHECKING:
-    from orchestr8.config import MasterSettings
-    from orchestr8.pki.join import JoinResult
-    from orchestr8.pki.join_tokens import JoinToken
-
-_RPC_PORT = 7443
-_JOIN_SECONDS, _RETRY_SECONDS = 60, 0.1
-DROP_IN = "10-join.toml"
-_SEE_STATUS = "check the masters' addresses with `orchestr8 status` on a master, and that no firewall blocks the port"
-
-start_option = click.option(
-    "--start/--no-start",
-    default=None,
-    help="Install, start with systemd and wait until ready; default: on when run from the binary with the "
-    "default directories.",
-)
-open_ports_option = click.option(
-    "--open-ports/--no-open-ports",
-    default=None,
-    help="Open orchestr8's ports in ufw or firewalld; default: ask on a terminal, and otherwise leave them.",
-)
+from orchestr8.util.names import host_name, with_port
 
 
 @click.command(
@@ -144,12 +127,12 @@ def join(
             installation.prepare_for(roles, "join", host, data_dir)
         offer_to_open(roles, own_address or source, consent=open_ports, starts=starts)
         if identity is None:
-            joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner, waits=foreground)
+            joined = join_cluster(where, parsed, host, chosen_address, role == "master", learner, waits=foreground)
             joined = dataclasses.replace(joined, masters=reachable_masters(joined.masters, where, target))
             saved_address = chosen_address if role == "master" else own_address
             setup_marker.begin(directory.parent, setup_marker.JOIN)
-            _save(
-                joined, directory, drop_in, _settings_toml(role, host, saved_address, public_address, joined, data_dir)
+            save_enrollment(
+                joined, directory, drop_in, settings_toml(role, host, saved_address, public_address, joined, data_dir)
             )
             echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
         else:
@@ -190,16 +173,6 @@ def _advise_start(role: str) -> None:
     echo(f"start it:  {start_advice(role)}    (or, in the foreground: {foreground})")
 
 
-def start_advice(role: str) -> str:
-    """Return the command that starts a role after it has been set up."""
-    from orchestr8.cli.host import units
-
-    enable = suggested_commands.as_root(f"systemctl enable --now {unit_of(role)}")
-    if (units.UNIT_DIR / unit_of(role)).exists():
-        return enable
-    return f"{suggested_commands.as_root(f'{suggested_commands.program()} install')} && {enable}"
-
-
 def _already_joined_error(role: str, directory: Path) -> Failure:
     from orchestr8 import config
     from orchestr8.cli.host import adoption
@@ -229,36 +202,6 @@ def _resumed_name(
     return str(saved["name"])
 
 
-def wants_start(start: bool | None, *, both_roles: bool, has_custom_paths: bool) -> bool:
-    """Return whether to start the role. A worker on a master's host needs a token from the running master."""
-    from orchestr8.cli.host import installation
-
-    if both_roles and (start is False or has_custom_paths):
-        raise click.UsageError("--worker requires the master to be started by systemd with the default directories")
-    return installation.will_start(both_roles or start, has_custom_paths=has_custom_paths)
-
-
-def add_worker_to_master(
-    name: str, own_address: str | None, public_address: str | None, *, restart: bool = True
-) -> None:
-    """Join a running master's host as a worker if necessary, and start the worker."""
-    from orchestr8 import config
-    from orchestr8.cli.host import access, roles
-    from orchestr8.cli.verbs.token import create_token
-    from orchestr8.pki import ca, files
-
-    master, directory = config.load_master(), Path(config.load_worker().worker.data_dir) / "pki"
-    with access.as_administrator(master) as cluster:
-        identity = files.load_identity(directory)
-        trusted = ca.split_bundle(cluster.access.ca_pem or b"")
-        if identity is None or set(trusted).isdisjoint(ca.split_bundle(identity.ca_pem)):
-            token, _ = create_token(cluster, "worker", uses=1, ttl=None, name=name)
-            joined = _join_cluster(config.own_rpc_address(master), token, name, "", as_master=False, learner=False)
-            drop_in, restart = config.CONFIG_DIR / "worker.d" / DROP_IN, True
-            _save(joined, directory, drop_in, _settings_toml("worker", name, own_address, public_address, joined, None))
-    roles.start_worker(config.load_worker(), restart=restart)
-
-
 def _start(
     wanted: list[str], name: str, own_address: str | None, public_address: str | None, *, must_vote: bool, restart: bool
 ) -> None:
@@ -277,41 +220,11 @@ def _start(
     echo("Next:  orchestr8 status")
 
 
-def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
-    """Add the local master's cluster to a kubeconfig. Warn if the file cannot be updated."""
-    from orchestr8.cli.host import sudo_user
-    from orchestr8.pki import kubeconfig_file
-
-    document = kubeconfig_document(settings, None, for_this_host=True, running=False)
-    lineage = local_authorities(settings).lineage
-    try:
-        lines = kubeconfig_hints(kubeconfig_file.merge_into_file(path, document, lineage=lineage), default_kubeconfig())
-    except ConfigError as error:
-        output.print_warnings([f"{error.message}; write a new one with: orchestr8 kubeconfig -o FILE"])
-        lines = []
-    for line in (*lines, *sudo_user.share_kubeconfig(document, path, lineage)):
-        echo(line)
-
-
-def _save(joined: JoinResult, directory: Path, drop_in: Path, settings: str) -> None:
-    """Save the settings and keys. The identity is written last, because it marks the host as joined."""
-    from orchestr8.pki import files
-
-    files.write_private(drop_in, settings.encode(), mode=0o644)
-    if joined.authority is not None:
-        files.save_authority(directory, joined.authority)
-    if joined.recovery_key:
-        from orchestr8.backup import recovery_keys
-
-        recovery_keys.save(directory, [recovery_keys.parse(joined.recovery_key)])
-    files.save_identity(directory, joined.identity)
-
-
 def _with_port(address: str) -> str:
     """Return ``host:port`` with the RPC port as default."""
     if "://" in address:
-        raise click.UsageError(f"{address} is a URL: expected the master's HOST:PORT, such as 10.0.0.1:{_RPC_PORT}")
-    return with_port(address, _RPC_PORT)
+        raise click.UsageError(f"{address} is a URL: expected the master's HOST:PORT, such as 10.0.0.1:{RPC_PORT}")
+    return with_port(address, RPC_PORT)
 
 
 def _read_token(argument: str | None, in_file: str | None) -> str:
@@ -337,63 +250,6 @@ def _warn_about_requirements() -> None:
         requirements.check()
     except ConfigError as error:
         output.print_warnings([error.message])
-
-
-def _join_cluster(
-    where: str, token: JoinToken, name: str, own_address: str, as_master: bool, learner: bool, *, waits: bool = False
-) -> JoinResult:
-    import trio
-
-    from orchestr8.pki.join import join_as_master, join_as_worker
-
-    async def request_join() -> JoinResult:
-        if as_master:
-            address = host_port(own_address, _RPC_PORT)
-            return await join_as_master([where], token, name, [own_address, name], address=address, held=learner)
-        return await join_as_worker([where], token, name)
-
-    async def join_in_time() -> JoinResult:
-        failure = Unavailable(f"no response from {where} within {_JOIN_SECONDS} s")
-        with trio.move_on_after(_JOIN_SECONDS):
-            while True:
-                try:
-                    return await request_join()
-                except Unavailable as error:
-                    if not waits:
-                        raise
-                    failure = error
-                await trio.sleep(_RETRY_SECONDS)
-        raise failure
-
-    try:
-        return trio.run(join_in_time)
-    except Unavailable as error:
-        raise Failure(error.message, _SEE_STATUS, UNREACHABLE) from error
-
-
-def _settings_toml(
-    role: str, name: str, own_address: str | None, public_address: str | None, joined: JoinResult, data_dir: Path | None
-) -> str:
-    """Return the settings as TOML. JSON strings and lists are valid TOML.
-
-    Without ``own_address``, the worker follows the host's address when it changes.
-    """
-    from orchestr8.util.settings_sources import WRITTEN_BY_JOIN, WRITTEN_BY_JOIN_WITH_ADDRESS
-
-    head = WRITTEN_BY_JOIN if own_address is None else WRITTEN_BY_JOIN_WITH_ADDRESS
-    lines = [head, f"[{role}]", f"name = {json.dumps(name)}"]
-    if role == "worker":
-        lines.append(f"masters = {json.dumps(list(joined.masters))}")
-        if public_address is not None:
-            lines.append(f"public_address = {json.dumps(public_address)}")
-    if own_address is not None:
-        lines.append(f"address = {json.dumps(own_address)}")
-    if data_dir is not None:
-        lines.append(f"data_dir = {json.dumps(str(data_dir))}")
-    if role == "master":
-        lines += ["", "[members]"]
-        lines += [f"{json.dumps(member)} = {json.dumps(address)}" for member, address in joined.members.items()]
-    return "\n".join(lines) + "\n"
 
 
 def _route_addresses(where: str) -> tuple[str, str]:
