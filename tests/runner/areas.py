@@ -141,7 +141,8 @@ AREAS = {
     ),
     "installation": Area(
         "distributions release upgrade master/upgrade cli/host cli/remote cli/verbs/init*.py cli/verbs/*install.py "
-        "cli/verbs/upgrade.py cli/verbs/cluster.py /bundle /systemd /hatch_build.py /constraints.txt",
+        "cli/verbs/host_setup.py cli/verbs/upgrade.py cli/verbs/cluster.py "
+        "/bundle /systemd /hatch_build.py /constraints.txt",
         "install integration/cli/host integration/cli/remote integration/release integration/test_build_version.py "
         "simulation/cluster/test_upgrade.py",
         "main_job uninstall debian12",

@@ -71,7 +71,8 @@ Other users of this host can see a token on the command line while the command i
 @click.option(
     "--foreground",
     is_flag=True,
-    help="Without systemd: wait up to a minute for the master, join, and then run the role in this process.",
+    help="Without systemd: wait up to a minute for the master, join, and then run the role in this process. "
+    "If this host has already joined, only run the role.",
 )
 @open_ports_option
 @click.option("--force", is_flag=True, help="Join even if this host has joined before.")
@@ -96,7 +97,7 @@ def join(
     from orchestr8 import config
     from orchestr8.cli.host import installation, setup_marker
     from orchestr8.cli.host.firewall.ports import offer_to_open
-    from orchestr8.pki import ca, files, join_tokens
+    from orchestr8.pki import files, join_tokens
 
     if token is not None and token_file is not None:
         raise click.UsageError("specify the token either as TOKEN or with --token-file, not both")
@@ -114,26 +115,35 @@ def join(
         require_linux()
         require_writable(directory, drop_in.parent)  # check everything before the token is consumed
         identity = None if force else files.load_identity(directory)
-        if identity is not None and setup_marker.unfinished_command(directory.parent) != setup_marker.JOIN:
-            raise _already_joined_error(role, directory)
+        is_restart = identity is not None and foreground and drop_in.exists()
+        if identity is not None:
+            may_resume = is_restart or setup_marker.unfinished_command(directory.parent) == setup_marker.JOIN
+            if not (may_resume and _is_same_cluster(_read_token(token, token_file), identity.ca_pem, drop_in)):
+                raise _already_joined_error(role, directory)
+    if daemon is not None and is_restart:  # it must also work while the master's address is unreachable
+        with reporting_errors(api_hints=False):
+            host = _resumed_name(role, drop_in, name, own_address, public_address)
+            setup_marker.finish(directory.parent)
+        echo(f"starting {role} {host}, which has already joined")
+        click.get_current_context().invoke(daemon)
+        return
+    with reporting_errors(api_hints=False):
         source, target = _route_addresses(where)
         if role == "master" and not (public_address or own_address):
             check_master_is_reachable(source, target)
         chosen_address = public_address or own_address or source
-        parsed = join_tokens.parse(_read_token(token, token_file))
-        if identity is not None and parsed.ca_sha256 not in map(ca.spki_sha256, ca.split_bundle(identity.ca_pem)):
-            raise _already_joined_error(role, directory)
+        parsed = join_tokens.parse(_read_token(token, token_file)) if identity is None else None
         if starts:
             installation.prepare_for(roles, "join", host, data_dir)
         offer_to_open(roles, own_address or source, consent=open_ports, starts=starts)
-        if identity is None:
+        if parsed is not None:
             joined = join_cluster(where, parsed, host, chosen_address, role == "master", learner, waits=foreground)
             joined = dataclasses.replace(joined, masters=reachable_masters(joined.masters, where, target))
             saved_address = chosen_address if role == "master" else own_address
             setup_marker.begin(directory.parent, setup_marker.JOIN)
-            save_enrollment(
-                joined, directory, drop_in, settings_toml(role, host, saved_address, public_address, joined, data_dir)
-            )
+            settings = settings_toml(role, host, saved_address, public_address, joined, data_dir)
+            pin = f"# A restart with `join --foreground` accepts tokens for the CA {parsed.ca_sha256}\n"
+            save_enrollment(joined, directory, drop_in, settings + pin if foreground else settings)
             echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
         else:
             host = _resumed_name(role, drop_in, name, own_address, public_address)
@@ -164,6 +174,14 @@ def _load_daemon(role: str, token_argument: str | None, *, has_conflict: bool) -
     root = click.get_current_context().find_root()
     assert isinstance(root.command, click.Group)
     return root.command.get_command(root, role)
+
+
+def _is_same_cluster(token: str, ca_pem: bytes, drop_in: Path) -> bool:
+    """After a rotation, only the settings still name the CA that the original token pins."""
+    from orchestr8.pki import ca, join_tokens
+
+    recorded = drop_in.read_text().split() if drop_in.exists() else []
+    return join_tokens.parse(token).ca_sha256 in (*map(ca.spki_sha256, ca.split_bundle(ca_pem)), *recorded)
 
 
 def _advise_start(role: str) -> None:

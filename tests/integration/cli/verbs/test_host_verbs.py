@@ -5,13 +5,15 @@ import os
 import subprocess
 import sys
 
+import click
 import pytest
 import yaml
 from cryptography import x509
 
 from orchestr8 import config
 from orchestr8.cli.host.units import quote_for_unit
-from orchestr8.pki import ca, certificates, files
+from orchestr8.pki import ca, certificates, files, join
+from orchestr8.pki.authorities import Authorities
 from orchestr8.util.names import with_port
 from tests.support.cli.host_verbs import certificate_service_of, first, ok, run
 from tests.support.pki.identities import today
@@ -203,6 +205,25 @@ def test_second_master_joins_with_the_printed_command(first, tmp_path):
     assert "has already joined" in again.stderr
     assert replayed.exit_code != 0
     assert not (tmp_path / "m3").exists()
+
+
+def test_repeating_a_join_in_the_foreground_starts_the_role_without_the_master(first, tmp_path, monkeypatch):
+    daemon = click.Command("master", callback=lambda: click.echo("the role runs"))
+    monkeypatch.setattr("orchestr8.cli.verbs.join._load_daemon", lambda *_, **__: daemon)
+    monkeypatch.setattr(config, "CONFIG_DIR", tmp_path / "etc2")
+    token = next(word for word in first[1].split() if word.startswith("o8."))
+    (tmp_path / "token").write_text(token)
+    with certificate_service_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
+        words = ["join", address, "--token-file", tmp_path / "token", "--foreground", "--master", "--name", "m2"]
+        words += ["--own-address", "127.0.0.2", "--data-dir", tmp_path / "m2"]
+        assert "the role runs" in ok(*words).stdout
+    assert ok(*words).stdout == "starting master m2, which has already joined\nthe role runs\n"
+    rotated = join.master_identity(tmp_path / "rotated", Authorities(ca.create(today())), "m2", ["127.0.0.2"], today())
+    files.save_identity(tmp_path / "m2" / "pki", rotated)
+    assert "the role runs" in ok(*words).stdout
+    assert run(*words, "--name", "m3").exit_code == 4
+    (tmp_path / "token").write_text(f"{token.rpartition('.')[0]}.{'0' * 64}")
+    assert run(*words).exit_code == 4
 
 
 def test_joining_a_cluster_with_another_ca_sends_nothing(first, tmp_path):
