@@ -6,15 +6,15 @@ import os
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import click
-from msgspec.structs import replace
 
 from orchestr8.api.application import WorkerSpec
 from orchestr8.api.images.builds import DOCKERFILE_NAMES
-from orchestr8.applications.objects import SpecEdit
-from orchestr8.applications.procfile import PROCFILE_LABEL, read_procfile, shell_script
+from orchestr8.applications.procfile import PROCFILE_LABEL
+from orchestr8.applications.procfile_options import procfile_options
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.starter_dockerfile import DOCKERIGNORE, INSPECTED, compose_dockerfile
 from orchestr8.cli.builds.context import read_text
@@ -52,21 +52,11 @@ def ensure_dockerfile(directory: Path, *, is_confirmed: bool, dry_run: bool) -> 
 
 
 def with_procfile(request: ReleaseRequest, directory: Path, running: Iterable[WorkerSpec]) -> ReleaseRequest:
-    """Add the release command and the new workers. The other workers follow the application anyway."""
+    """Add the release command and the new workers."""
     procfile, dockerfile, app = directory / "Procfile", directory / "Dockerfile", request.application
     if not (procfile.is_file() and dockerfile.is_file() and PROCFILE_LABEL in read_text(dockerfile).splitlines()):
         return request
-    commands, live = read_procfile(read_text(procfile)), {each.name: each for each in running}
-    workers, env = [], dict(app.env)
-    for process in sorted(commands.keys() - {"web", "release"}):
-        # Workers inherit the application's variables, so a rollback restores their commands with the image.
-        name, variable = object_name(app.name, process), f"PROCFILE_{process.upper().replace('-', '_')}"
-        env[variable], command = shell_script(commands[process]), ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
-        if (worker := live.get(name, WorkerSpec(name))).command != command:
-            workers.append(replace(worker, command=command))
-    release = commands.get("release") if request.release_command is None else request.release_command
-    edit = SpecEdit(workers=tuple(workers)) if workers else None
-    return replace(request, application=replace(app, env=env, edit=edit), release_command=release)
+    return procfile_options(read_text(procfile), partial(object_name, app.name), running).add_to(request)
 
 
 def _read_if_text(path: Path) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -24,10 +25,13 @@ from orchestr8.applications.build_placement import CannotBuild, choose_architect
 from orchestr8.applications.git_release import check_project_options, names_project
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
+from orchestr8.applications.procfile_options import ProcfileOptions, procfile_options
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, ServiceBuild
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
+from orchestr8.compose.objects import object_name
 from orchestr8.errors import Unavailable
 from orchestr8.master.applications.build import reuse_image
+from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.builds.ownership import usable_images
@@ -90,12 +94,22 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
             )
             if (packed := await _pack(session, directory, commit, build)) is not None:
                 check_same_kind(session.view, session.namespace, session.name, to_project=False)
+                if packed.procfile:
+                    session.procfile = _read_procfile(session, packed.procfile)
+                    request = session.procfile.add_to(request)
                 built = await _prepare_build(session, directory, build, packed)
                 architecture = packed.details.architecture
                 app = replace(request.application, image=built.image, architecture=architecture, is_image_loaded=True)
                 return replace(request, application=app, details=built.details, build=built.pending)
         project = await _prepare_project(session, replace(checkout, commit=commit), directory, secrets)
         return replace(request, project=project)
+
+
+def _read_procfile(session: ReleaseSession, text: str) -> ProcfileOptions:
+    """A copy gets no new worker, because production may have kept that worker out of its copies."""
+    seen = ObservedApplication(session.view, session.namespace, session.name)
+    options = procfile_options(text, partial(object_name, session.name), seen.spec.workers)
+    return replace(options, workers=()) if find_copy(session.view, session.namespace) else options
 
 
 async def _prepare_project(

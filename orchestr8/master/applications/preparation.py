@@ -74,6 +74,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
         **msgspec.structs.asdict(planner.inputs),
         main=plan.main,
         hosts=plan.hosts,
+        procfile=session.procfile,
         previous=await _previous_objects(session, checked),
         created=[key for key in checked.results if checked.action(key) in ("create", "recreate")],
         restarted=restarted,

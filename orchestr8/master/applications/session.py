@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from orchestr8.api.operation import NOTE, POD_LOG, RESULT, WARNING, ReleaseParameters
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey
+from orchestr8.applications.procfile_options import ProcfileOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
@@ -39,6 +40,7 @@ class ReleaseSession(RequesterApi):
         if self.checkout is not None:
             self.request = replace(self.request, change_cause=run.operation.status.change_cause)
         self.name = self.request.application.name
+        self.procfile: ProcfileOptions | None = None
         self.deadline = 0.0
         self._is_undoing = is_undoing
 

@@ -10,6 +10,7 @@ import msgspec
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey
+from orchestr8.applications.procfile_options import ProcfileOptions
 from orchestr8.applications.restore_point import PlannedRestorePoint
 from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.session import ReleaseSession
@@ -45,6 +46,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     stage: ReleaseStage = ReleaseStage.PLANNED
     main: str = ""
     hosts: HostChange = HostChange()
+    procfile: ProcfileOptions | None = None
     previous: list[Document]
     created: list[ObjectKey] = []
     restarted: list[ObjectKey] = []
@@ -68,7 +70,10 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
 
 
 def load_state(session: ReleaseSession) -> ReleaseState:
+    """Also add the options of a commit's Procfile to the session's request, which was stored without them."""
     state, key = reveal(session.view, session.run.state(str), ReleaseState), ("Deployment", session.name)
+    if state.procfile is not None:
+        session.request = state.procfile.add_to(session.request)
     if state.main or state.project or state.databases:
         return state
     return msgspec.structs.replace(  # a leader of version 0.2 has stored it

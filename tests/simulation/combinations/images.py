@@ -142,6 +142,7 @@ async def _pack(directory: Path, commit: str, path: str, build: GitBuild, *_: ob
     if not build.dockerfile and await trio.Path(directory, "compose.yaml").exists():
         return None
     await trio.Path(directory, ARCHIVE).write_bytes(data := commit.encode())
+    procfile = trio.Path(directory, "Procfile")
     return PackedContext(
         digest=_digest(data),
         size_bytes=len(data),
@@ -150,6 +151,7 @@ async def _pack(directory: Path, commit: str, path: str, build: GitBuild, *_: ob
         base_images=(),
         rewrite="",
         details=_DETAILS,
+        procfile=await procfile.read_text() if await procfile.exists() else "",
     )
 
 

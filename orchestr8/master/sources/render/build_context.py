@@ -24,6 +24,7 @@ from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
 from orchestr8.api.images.names import InvalidImageName
+from orchestr8.applications.procfile import PROCFILE_LABEL
 from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.errors import BadRequest
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderError
@@ -61,6 +62,7 @@ class PackedContext(msgspec.Struct, frozen=True, kw_only=True):
     rewrite: str
     details: ImageDetails
     commit_args: dict[str, str] = {}
+    procfile: str = ""
 
 
 class ContextResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,6 +105,8 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext | None
     with archive.open("rb") as written:
         digest = hashlib.file_digest(written, "sha256").hexdigest()
     listing = [(each[len(prefix) :], tree.entries[each].mode, tree.entries[each].blob) for each in paths]
+    procfile = f"{prefix}Procfile"
+    uses_procfile = dockerfile_path == f"{prefix}Dockerfile" and PROCFILE_LABEL in text.splitlines()
     return PackedContext(
         digest=f"sha256:{digest}",
         size_bytes=archive.stat().st_size,
@@ -112,6 +116,7 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext | None
         rewrite=dockerfile.required_rewrite(),
         details=dockerfile.details(),
         commit_args=commit_args,
+        procfile=_read_text(tree, procfile) if uses_procfile and procfile in tree.entries else "",
     )
 
 

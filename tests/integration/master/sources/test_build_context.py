@@ -8,6 +8,7 @@ import pytest
 
 from orchestr8 import limits
 from orchestr8.applications.git_release import GitBuild
+from orchestr8.applications.procfile import PROCFILE_LABEL
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.build_context import ARCHIVE, FILE_BYTES
@@ -52,6 +53,12 @@ async def test_subdirectory_is_packed_without_ignored_files_and_with_links_as_li
 async def test_only_a_dockerfile_that_declares_it_gets_the_commit(repository, line, args, is_passed):
     commit = repository.commit({"Dockerfile": DOCKERFILE + line.encode()})
     assert (await pack(repository, args=args))[0].commit_args == ({"SOURCE_COMMIT": commit} if is_passed else {})
+
+
+@pytest.mark.parametrize(("label", "expected"), [(PROCFILE_LABEL, "release: migrate"), ("", "")])
+async def test_procfile_is_read_only_for_a_dockerfile_with_the_label(repository, label, expected):
+    repository.commit({"web/Dockerfile": DOCKERFILE + label.encode(), "web/Procfile": b"release: migrate"})
+    assert (await pack(repository, "web"))[0].procfile == expected
 
 
 async def test_branches_match_any_of_the_patterns(repository):

@@ -1,0 +1,43 @@
+"""Turn a Procfile into options of a release. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.application import WorkerSpec
+from orchestr8.applications.objects import SpecEdit
+from orchestr8.applications.procfile import read_procfile, shell_script
+from orchestr8.applications.release_request import ReleaseRequest
+
+
+class ProcfileOptions(msgspec.Struct, frozen=True):
+    """``workers`` has only the new and changed ones. The other workers follow the application anyway."""
+
+    release_command: str | None
+    env: dict[str, str]
+    workers: tuple[WorkerSpec, ...]
+
+    def add_to(self, request: ReleaseRequest) -> ReleaseRequest:
+        """The request's own release command and workers take precedence."""
+        app, edit = request.application, request.application.edit or SpecEdit()
+        edited = {each.name for each in edit.workers} | {name for _, name in edit.removed_objects}
+        if workers := [each for each in self.workers if each.name not in edited]:
+            app = replace(app, edit=replace(edit, workers=(*edit.workers, *workers)))
+        command = self.release_command if request.release_command is None else request.release_command
+        return replace(request, application=replace(app, env=app.env | self.env), release_command=command)
+
+
+def procfile_options(text: str, name_worker: Callable[[str], str], running: Iterable[WorkerSpec]) -> ProcfileOptions:
+    """Raises BadRequest."""
+    commands, live = read_procfile(text), {each.name: each for each in running}
+    workers, env = [], {}
+    for process in sorted(commands.keys() - {"web", "release"}):
+        # Workers inherit the application's variables, so a rollback restores their commands with the image.
+        name, variable = name_worker(process), f"PROCFILE_{process.upper().replace('-', '_')}"
+        env[variable], command = shell_script(commands[process]), ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
+        if (worker := live.get(name, WorkerSpec(name))).command != command:
+            workers.append(replace(worker, command=command))
+    return ProcfileOptions(commands.get("release"), env, tuple(workers))
