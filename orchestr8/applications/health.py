@@ -43,7 +43,7 @@ def use_path(container: Document, name: str, probe: Document) -> None:
 def use_health_check(deployment: Document, check: ImageHealthCheck | None) -> None:
     """Replace the default probes, or those of an earlier HEALTHCHECK, with those that suit the image."""
     template, container = deployment["spec"]["template"], main_container(deployment)
-    earlier, has_port = _recorded_check(template), any(e.get("name") == PORT_NAME for e in container.get("ports", ()))
+    earlier, has_port = recorded_check(template), any(e.get("name") == PORT_NAME for e in container.get("ports", ()))
     defaults = readiness_probes(PORT_NAME) if has_port else {}
     derived = _check_probes(earlier) if earlier else defaults
     if any(_handler(container.get(name, {})) != _handler(derived.get(name, {})) for name in PROBES):
@@ -74,7 +74,7 @@ def has_failed_health_check(deployment: Document, pods: Iterable[Document], now:
 
     The startup probe is more patient, so that a slow start after a reboot does not cause a restart.
     """
-    if (check := _recorded_check(deployment["spec"]["template"])) is None:
+    if (check := recorded_check(deployment["spec"]["template"])) is None:
         return False
     since = now - dt.timedelta(seconds=unhealthy_after_seconds(check))
     return any(
@@ -98,7 +98,7 @@ def _is_of_template(pod: Document, template: Document) -> bool:
     return not is_leaving and own == wanted and annotations_of(template).items() <= annotations_of(pod).items()
 
 
-def _recorded_check(template: Document) -> ImageHealthCheck | None:
+def recorded_check(template: Document) -> ImageHealthCheck | None:
     try:
         return msgspec.json.decode(annotations_of(template).get(HEALTH_CHECK, "null"), type=ImageHealthCheck | None)
     except msgspec.DecodeError:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import signal
 import sys
+from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
 
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.applications.health import HEALTH_CHECK, unhealthy_after_seconds
+from orchestr8.applications.health import recorded_check, unhealthy_after_seconds
 from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host
-from orchestr8.applications.origin import record_origin
+from orchestr8.applications.origin import record_origin, recorded_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
 from orchestr8.applications.project_request import ProjectDatabase, UpOptions
 from orchestr8.applications.release_request import ReleaseRequest
@@ -29,13 +30,13 @@ from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
 from orchestr8.compose.inputs_digest import DigestKey
-from orchestr8.compose.live import annotation, recorded_state, service_of
+from orchestr8.compose.live import recorded_state, service_of
 from orchestr8.compose.objects import Notes, Object, ingress_name, label_value, object_name
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.compose.pods import pod_groups
 from orchestr8.compose.project import Project
 from orchestr8.compose.settings_objects import use_databases, use_release_command
-from orchestr8.errors import ConfigError, Orchestr8Error
+from orchestr8.errors import BadRequest, ConfigError, Orchestr8Error
 from orchestr8.manifests.manifest_text import ManifestError
 
 
@@ -116,13 +117,17 @@ class _Converter:
         state = recorded_state(project, self._workloads, [each for each in request.live if each["kind"] == CLAIM])
         converted = self._convert(with_hosts(project, sites), state)
         checks = _declared_checks(written)
-        if self._source.up is None:
-            checks |= self._use_image_checks(frontend, converted)
-            frontends.use_rolling_updates(written, frontend, converted)
-        elif written.settings.hosts and not (self._site or frontend):
+        origin = self._options.origin
+        if self._source.up is not None:  # it keeps what an earlier `deploy` has added
+            origin = next(filter(None, map(recorded_origin, self._workloads)), origin)
+        if self._source.up is None or origin or (self._site and not template.sites):
+            probed = frontend or self._deployed_frontend()
+            checks |= self._use_image_checks(probed, converted)
+            frontends.use_rolling_updates(written, probed, converted)
+        if self._source.up is not None and written.settings.hosts and not (self._site or frontend):
             converted.warnings.append("x-orchestr8.hosts: these names are not served: use `orchestr8 deploy DIR`")
         for *_, workload in converted.services.values():
-            record_origin(workload, self._options.origin)
+            record_origin(workload, origin)
         if self._up.docker_host:
             _keep_on_node(converted, self._up.docker_host)
         main = frontend.service if frontend else self._main_service()
@@ -161,6 +166,13 @@ class _Converter:
         if not self._request.is_copy and (self._source.service or self._options.port):
             raise ConfigError("with a Compose file, --service and --port require --host")
         return hosts, None
+
+    def _deployed_frontend(self) -> frontends.Frontend | None:
+        """Return the frontend whose site `compose up` leaves alone, unless it omits that service or its port."""
+        if self._source.up is not None and (live := self._site.get("Service")):
+            with suppress(BadRequest):
+                return frontends.choose_frontend(self._written, "", "", None, live)
+        return None
 
     def _name_sites(self, template: Template, frontend: frontends.Frontend | None) -> dict[TemplateSite, str]:
         known = (
@@ -218,16 +230,16 @@ class _Converter:
         with their next image, because adding it would restart them.
         """
         live, checks = {service_of(each): each for each in self._workloads}, {}
-        for name in frontends.serving_ports(self._written, frontend).keys() & self._source.builds.keys():
-            running, build = live.get(label_value(name)), self._source.builds[name]
-            if (
-                running
-                and images_of(running)[0] == build.image
-                and not annotation(running["spec"]["template"], HEALTH_CHECK)
-            ):
-                continue
-            if build.details.health_check and "healthcheck" not in self._written.services[name]:
-                checks[name] = build.details.health_check
+        for name in frontends.serving_ports(self._written, frontend):
+            running, build = live.get(label_value(name)), self._source.builds.get(name)
+            check, service = (
+                recorded_check(running["spec"]["template"]) if running else None,
+                self._written.services[name],
+            )
+            if build and (check or not running or images_of(running)[0] != build.image):
+                check = build.details.health_check
+            if check and "build" in service and "healthcheck" not in service:
+                checks[name] = check
         frontends.use_image_checks(checks, converted)
         return checks
 
