@@ -31,12 +31,7 @@ def project_among(cluster: Cluster, items: list[ResourceRef], revision: int) -> 
 def roll_back_project(cluster: Cluster, app: LiveApplication, *, asks: bool, dry_run: bool) -> list[ResourceRef]:
     """Return the workloads that were rolled back. The server validates every change before the first one is made."""
     plan, command = _fetch_plan(cluster, app), f"orchestr8 rollout undo {app.argument}"
-    steps = {cluster.items([each["workload"]])[0]._replace(namespace=app.namespace): each for each in plan["steps"]}
-
-    def send(item: ResourceRef, query: str = "") -> None:
-        content_type = JSON_PATCH if steps[item]["patchType"] == "json" else STRATEGIC
-        cluster.api.request("PATCH", cluster.path(item) + query, steps[item]["patch"], content_type=content_type)
-
+    steps = _steps_of(cluster, app, plan)
     for step in steps.values() if asks or dry_run else ():
         output.print_difference(step["present"], step["earlier"], step["workload"], f"revision {step['revision']}")
     output.print_warnings(plan["warnings"])
@@ -48,11 +43,10 @@ def roll_back_project(cluster: Cluster, app: LiveApplication, *, asks: bool, dry
         confirm(f"Roll back {', '.join(each.name for each in steps)}?", default=True)
         if _fetch_plan(cluster, app) != plan:
             raise Conflict(f"nothing was rolled back, because app/{app.name} has just changed: run the command again")
-    for item in steps:
-        send(item, "?dryRun=All")
+    _check_steps(cluster, steps)
     for item, step in steps.items():
         try:
-            send(item)
+            _send_patch(cluster, item, step)
         except (Orchestr8Error, KeyboardInterrupt):
             output.print_warnings([f"the rollback stopped at {item.text}. To see what remains: {command} --dry-run"])
             raise
@@ -64,15 +58,37 @@ def check_other_services(cluster: Cluster, app: LiveApplication, main: ResourceR
     """Raise Conflict if a rollback with data, which changes only the main service, would leave others behind."""
     own, behind = f"{main.resource.singular}/{main.name}", {*data_plan["newerImages"]} & {*app.status.workloads}
     undo = f"orchestr8 rollout undo {app.argument}"
-    advice = f"Roll back the services with `{undo}`, and then choose a --to-point from `rollout history`"
+    restore, where = f"{undo} --to-point {data_plan['point']}", f"-n {app.namespace}"
+    advice = f"Roll back each of them with `orchestr8 rollback deploy/SERVICE {where}`, and then run `{restore}`"
     with contextlib.suppress(NotFound, Conflict):
-        targets = {each["workload"]: each["revision"] for each in _fetch_plan(cluster, app)["steps"]}
-        if targets.pop(own, None) == data_plan["revision"]:
+        plan = _fetch_plan(cluster, app)
+        targets = {each["workload"]: each["revision"] for each in plan["steps"]}
+        if targets.pop(own, None) == data_plan["revision"] and targets:
             behind.update(targets)
-            advice = f"Roll back the services first: {undo} && {undo} --to-point {data_plan['point']}"
+            try:
+                _check_steps(cluster, _steps_of(cluster, app, plan))
+            except Conflict:  # after a breaking migration, the main service can go back only together with the data
+                undo = " && ".join(
+                    f"orchestr8 rollout undo {name} {where} --to-revision {number}" for name, number in targets.items()
+                )
+            advice = f"Roll back the services first: {undo} && {restore}"
     if behind and not data_plan["unfinished"]:
         names = ", ".join(sorted(behind))
         raise Conflict(f"nothing was changed, because {names} would run another version on the old data. {advice}")
+
+
+def _steps_of(cluster: Cluster, app: LiveApplication, plan: Any) -> dict[ResourceRef, Any]:
+    return {cluster.items([each["workload"]])[0]._replace(namespace=app.namespace): each for each in plan["steps"]}
+
+
+def _check_steps(cluster: Cluster, steps: dict[ResourceRef, Any]) -> None:
+    for item, step in steps.items():
+        _send_patch(cluster, item, step, "?dryRun=All")
+
+
+def _send_patch(cluster: Cluster, item: ResourceRef, step: Any, query: str = "") -> None:
+    content_type = JSON_PATCH if step["patchType"] == "json" else STRATEGIC
+    cluster.api.request("PATCH", cluster.path(item) + query, step["patch"], content_type=content_type)
 
 
 def _fetch_plan(cluster: Cluster, app: LiveApplication) -> Any:

@@ -14,6 +14,7 @@ from orchestr8.master.operations.failures import failed_releases
 from orchestr8.master.operations.output import revealed_output
 from tests.simulation.combinations.actions import ACTIONS, Action
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
+from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.run import check
 from tests.simulation.combinations.scenario import Scenario
 
@@ -71,6 +72,20 @@ def test_each_kind_of_application_stops_flaws(perform, app, projects):
         assert "the rehearsal failed" in report and "breaks the old" not in report
 
     perform(story, projects)
+
+
+def test_advice_takes_a_project_back_across_a_breaking_migration(perform):
+    async def story(owner):
+        before = owner.version("wiki")
+        await deploy(owner, "--rehearse", migration="breaks", passes=True)
+        owner.discards += [Discard(store, set()) for store in ("db", "shop")]
+        refusal = await owner.cluster.fail("rollback app/wiki --with-data --yes", 4)
+        for line in re.findall(r"orchestr8 ([^&]+)", refusal):
+            result = await owner.attempt(f"{line} --yes --wait")
+            assert not result.exit_code, result.output
+        assert owner.version("wiki") is owner.version("wiki-worker") is before
+
+    perform(story, "wiki=command")
 
 
 @pytest.mark.slow
