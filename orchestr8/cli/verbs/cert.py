@@ -14,6 +14,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, TIMED_OUT, Failure
 from orchestr8.cli.host.local_master import CERTIFICATES, ROOT_USER, renew_own_kubeconfig
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.verbs.cert_acme import acme_commands
 from orchestr8.cli.verbs.cert_dns import dns_commands
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown, Unauthenticated, Unavailable
@@ -29,6 +30,7 @@ Report = dict[str, Any]
 _EXAMPLES = """\b
 Examples:
   orchestr8 certificate status              # List certificates and their expiry dates
+  orchestr8 certificate acme enable         # Get the sites' certificates from Let's Encrypt
   orchestr8 certificate rotate-ca           # Create a new CA; the old one is trusted for another day
   orchestr8 certificate rotate-ca --finish  # Drop the old CA now
   orchestr8 certificate revoke jo           # Revoke jo's kubeconfigs and role bindings
@@ -41,6 +43,7 @@ def certificate() -> None:
     """Approve certificate requests, rotate the CA and revoke access."""
 
 
+certificate.add_command(acme_commands)
 certificate.add_command(dns_commands)
 cert = click.Group("cert", certificate.commands, help="Alias of `orchestr8 certificate`.", epilog=_EXAMPLES)
 
