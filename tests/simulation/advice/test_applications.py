@@ -173,6 +173,17 @@ async def test_external_ip_that_is_no_longer_allowed(operating, autojump_clock):
         assert "192.0.2.7" in await operator.run("get svc web")
 
 
+async def test_disabled_ingress_is_reported_beside_another_controller(operating, autojump_clock):
+    other = {"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "nginx"}}
+    async with operating() as operator:
+        await operator.apply(workload(), service("web"), other | {"spec": {"controller": "k8s.io/ingress-nginx"}})
+        await operator.run("create ingress any --rule=a.test/=web:80")
+        await operator.run("create ingress ours --class orchestr8 --rule=b.test/=web:80")
+        assert (await operator.problem("IngressIsOff"))["hurts"] == "ingress default/ours"
+        report = (await operator.attempt("status")).stdout
+        assert "Cluster healthy" not in report and "default/any" not in report
+
+
 @fixes("IngressIsOff", "IngressCertificateEnds")
 async def test_disabled_ingress_and_expired_certificate(operating, autojump_clock, tmp_path):
     def issue(at):

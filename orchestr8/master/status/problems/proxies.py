@@ -153,20 +153,20 @@ def _unserved(view: View) -> list[Problem]:
 def _without_a_controller(view: View) -> list[Problem]:
     """Return the Ingresses that are waiting for ingress to be enabled.
 
-    Any other ingress controller would have an IngressClass.
+    Any other ingress controller would have an IngressClass, and would not serve an Ingress that names ours.
     """
-    if any(each.spec.controller != CONTROLLER for each in view.list(IngressClass)):
-        return []
+    has_other = any(each.spec.controller != CONTROLLER for each in view.list(IngressClass))
     return [
         Problem(
             reason="IngressIsOff",
-            cause="not served: ingress is disabled, and no other ingress controller is installed",
+            cause="not served: ingress is disabled, and no other ingress controller serves it",
             hurts=f"ingress {full_name(each)}",
             remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_ENABLE_PATCH}'",
             lasting=True,
         )
         for each in routing.served_ingresses(view)
-        if not (each.status.load_balancer and each.status.load_balancer.ingress)
+        if each.spec.ingress_class_name
+        or not (has_other or (each.status.load_balancer and each.status.load_balancer.ingress))
     ]
 
 
