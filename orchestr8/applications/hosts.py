@@ -108,7 +108,8 @@ def host_warnings(change: HostChange, live: Document | None, planned: Iterable[D
         *(f"{each} is no longer served" for each in change.removed if each in before),
         *(f"{each} was not removed, because it is not served" for each in change.removed if each not in before),
         *(
-            f"{change.main} replaces {each}, which is no longer served"
+            f"{change.main} replaces {each}, which is no longer served. "
+            f"To serve both: --host {each} --host {change.main}"
             for each in before
             if each not in after and each not in change.removed
         ),

@@ -76,7 +76,10 @@ Examples:
 )
 @click.argument("location", required=False, metavar="[DIR | URL]", type=_DirectoryOrUrl(True, file_okay=False))
 @click.option(
-    "--host", multiple=True, metavar="HOSTNAME", help="Serve HTTPS under this host name; HOSTNAME- removes it."
+    "--host",
+    multiple=True,
+    metavar="HOSTNAME",
+    help="Serve HTTPS under this host name; HOSTNAME- removes it. To add a name, pass the main name too.",
 )
 @redirect_option
 @click.option("--name", metavar="NAME", help="Application name; default: the directory or image name.")
@@ -138,7 +141,11 @@ Examples:
 @click.option("--branch", metavar="BRANCH", help="With a URL, the branch to follow; default: the repository's.")
 @click.option("--path", metavar="SUBDIR", help="With a URL, the directory to build; default: the root.")
 @click.option("--secret", metavar="SECRET", help="With a URL, the Secret with git credentials, as for `source add`.")
-@click.option("--every", metavar="TIME", help="Poll the images' tags (0 stops), or a URL's branch (default: 1m).")
+@click.option(
+    "--every",
+    metavar="TIME",
+    help="How often to check the source for updates; default: 1m for a git URL, and 0 (never) for images.",
+)
 @click.option("--min-age", metavar="TIME", help="With --every, how long a tag's new digest waits; default: 0.")
 @click.option("--watch", metavar="TIME", help="Undo each release whose error rate rises within this time; 0 stops.")
 @click.option(
@@ -250,7 +257,10 @@ def _deploy_branch(
         raise click.UsageError("--dry-run does not apply to a git URL: preview a checkout with `orchestr8 deploy DIR`")
     every = options["every"] and int(duration_seconds(options["every"]))
     if every is not None and every < limits.SOURCE_EVERY_SECONDS_MIN:
-        raise click.UsageError(f"--every must be at least {limits.SOURCE_EVERY_SECONDS_MIN}s")
+        raise click.UsageError(
+            f"--every must be at least {limits.SOURCE_EVERY_SECONDS_MIN}s. To stop following the branch: "
+            "orchestr8 source remove NAME"
+        )
     location = GitLocation(
         url=url, branch=options["branch"], path=options["path"], secret=options["secret"], every_seconds=every
     )

@@ -49,7 +49,7 @@ def names(ingress):
         ("a b", ">a", "b >a", ""),
         ("a >b", "a b", "a b", ""),
         ("a >b", "b >a", "b >a", ""),
-        ("a >b", "c", "c >b", "c replaces a, which is no longer served"),
+        ("a >b", "c", "c >b", "c replaces a, which is no longer served. To serve both: --host a --host c"),
         ("a >b c", "a-", "c >b", "a is no longer served"),
         ("a >b", "b-", "a", "b is no longer served"),
         ("a", "b a-", "b", "a is no longer served"),
