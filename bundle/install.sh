@@ -37,7 +37,7 @@ download() {
 o8_architecture=$(uname -m)
 case "$(uname -s) $o8_architectures " in
   Linux*" $o8_architecture "*) ;;
-  *) fail "there is no release for $(uname -sm)" "use a Linux host with one of these architectures: $o8_architectures" ;;
+  *) fail "there is no binary for $(uname -sm)" "use a Linux host with one of these architectures: $o8_architectures" ;;
 esac
 if [ $# = 0 ]; then
   [ "$(id -u)" = 0 ] || fail "installing orchestr8 needs root" "run this script with sudo"
@@ -61,7 +61,7 @@ download SHA256SUMS.sig 128
 printf '%s\n' "$o8_key" >"$o8_work/key.pem"
 openssl pkeyutl -verify -pubin -inkey "$o8_work/key.pem" -rawin -in "$o8_work/SHA256SUMS" \
   -sigfile "$o8_work/SHA256SUMS.sig" >/dev/null 2>&1 ||
-  fail "$o8_url/SHA256SUMS is not signed by the release key" "$o8_again"
+  fail "$o8_url/SHA256SUMS is not signed by the publisher's key" "$o8_again"
 
 download "$o8_name" 600000
 o8_sum=$(sha256sum <"$o8_work/$o8_name")

@@ -250,7 +250,7 @@ def operation_command(verb: str, name: str, namespace: str) -> str:
 def describe_release_conflict(name: str, namespace: str, deployment: str) -> str:
     """Explain why a Deployment cannot be rolled back while the release ``name`` is unfinished."""
     return (
-        f"a release of deployment/{deployment} is running and would overwrite the rollback. To return to the version "
+        f"a release of deployment/{deployment} is running and would overwrite the rollback. To return to the release "
         f"from before it: {operation_command('cancel', name, namespace)}"
     )
 

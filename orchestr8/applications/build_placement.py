@@ -56,7 +56,7 @@ def choose_node(
 
 
 def upgrade_needed(subject: str, action: str = "build images") -> CannotBuild:
-    return CannotBuild(f"{subject} a release that cannot {action}", f"run `orchestr8 upgrade`, or {LOCAL_HINT}")
+    return CannotBuild(f"{subject} a version that cannot {action}", f"run `orchestr8 upgrade`, or {LOCAL_HINT}")
 
 
 def _architecture(node: Document) -> str:

@@ -37,7 +37,7 @@ EXIT_CODES = {
     UNREACHABLE: "unreachable, busy or no quorum; nothing was changed",
     TIMED_OUT: "timed out",
     8: "outcome unknown; check before retrying",
-    INVALID_MANIFEST: "invalid manifest, object or release file",
+    INVALID_MANIFEST: "invalid manifest, object or orchestr8 binary",
     CHECK_FAILED: "a check failed",
     130: "interrupted",
     141: "output pipe closed, as with `| head`",

@@ -40,8 +40,8 @@ def release_file(source: str, releases_url: Callable[[], str], platform: Callabl
     urls = [source]
     if is_version:
         if not (base := releases_url()):
-            message = f"{source} is not a file, and the cluster settings have no release URL"
-            raise Failure(message, f"specify a file or a URL, or set the release URL: {_SET_URL}", NOT_FOUND)
+            message = f"{source} is not a file, and the cluster settings have no download URL"
+            raise Failure(message, f"specify a file or a URL, or set the download URL: {_SET_URL}", NOT_FOUND)
         urls = _version_urls(base.rstrip("/"), quote(version), platform().removeprefix("linux/"))
     with temporary_directory(prefix="orchestr8-") as directory:
         path = directory / tree.FILE
@@ -83,7 +83,7 @@ def _download(url: str, path: Path) -> None:
         with urllib.request.urlopen(url, timeout=_IDLE_TIMEOUT_SECONDS) as response, path.open("wb") as target:
             while chunk := response.read(_CHUNK_BYTES):
                 if target.tell() + len(chunk) > file.MAX_FILE_BYTES:
-                    raise BadRelease(f"{url} is too large to be a release")
+                    raise BadRelease(f"{url} is too large to be an orchestr8 binary")
                 target.write(chunk)
     except urllib.error.HTTPError as error:
         error.close()

@@ -73,7 +73,9 @@ def unpack(archive: Tarball, directory: Path) -> None:
             for count, member in enumerate(tar, 1):
                 remaining_bytes -= member.size
                 if remaining_bytes < 0 or count > MAX_FILES:
-                    raise BadRelease("the release is larger than its manifest says, or has too many files: rebuild it")
+                    raise BadRelease(
+                        "the binary's content is larger than its manifest says, or has too many files: rebuild it"
+                    )
                 target = directory.joinpath(*_checked_name(member))
                 _create_directories(target.parent, directories)
                 content = tar.extractfile(member)
@@ -82,7 +84,7 @@ def unpack(archive: Tarball, directory: Path) -> None:
                     shutil.copyfileobj(content, file)
                 target.chmod(_mode(bool(member.mode & 0o100)))
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, FileExistsError) as error:
-        raise BadRelease(f"the release's archive cannot be unpacked ({error}): rebuild it") from error
+        raise BadRelease(f"the binary's archive cannot be unpacked ({error}): rebuild it") from error
 
 
 def reuse_tree(source: Path, target: Path, tree_bytes: int, *, without: str) -> bool:
@@ -128,7 +130,7 @@ def _checked_name(member: tarfile.TarInfo) -> list[str]:
     components = member.name.split("/")
     if member.type != tarfile.REGTYPE or {"", ".", ".."} & set(components):
         raise BadRelease(
-            f"the release contains {member.name!r}, which is not a regular file inside its tree: rebuild it"
+            f"the binary contains {member.name!r}, which is not a regular file inside its tree: rebuild it"
         )
     return components
 

@@ -129,7 +129,7 @@ def _read_head(file: BinaryIO, name: str) -> re.Match[bytes]:
         return head
     if first_bytes.startswith(_PREFIX.replace(b"\n", b"\r\n")):
         raise BadRelease(f"{name} was copied as text, which changed its line endings: copy it again, as binary")
-    raise BadRelease(f"{name} is not an orchestr8 release: use the executable file `orchestr8`, not the .deb or wheel")
+    raise BadRelease(f"{name} is not an orchestr8 binary: use the executable file `orchestr8`, not the .deb or wheel")
 
 
 def _parse_manifest(head: re.Match[bytes], name: str) -> ReleaseManifest:

@@ -69,6 +69,6 @@ def check_architecture(manifest: ReleaseManifest, architecture: str) -> None:
     """Raise BadRelease unless the release runs on hosts of this architecture."""
     if manifest.architecture != architecture:
         raise BadRelease(
-            f"this release of {manifest.version} is for {manifest.architecture}, but the host is {architecture}: use "
+            f"this binary of {manifest.version} is for {manifest.architecture}, but the host is {architecture}: use "
             f"the file for {architecture}"
         )

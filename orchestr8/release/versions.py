@@ -78,7 +78,7 @@ class Versions:
                 return target
             if version == self.current():
                 raise Conflict(
-                    f"another build of {version} is in use in {target}: use a release with a different version"
+                    f"another build of {version} is in use in {target}: use a binary with a different version"
                 )
             new = self.directory / _UNFINISHED
             if target.exists():

@@ -144,7 +144,9 @@ class Inbox:
         if piece.offset == 0 or piece.offset + len(piece.data) > file.MAX_FILE_BYTES:
             self._discard()
             if piece.offset:
-                raise LimitExceeded(f"the file exceeds the maximum size of a release, {file.MAX_FILE_BYTES} bytes")
+                raise LimitExceeded(
+                    f"the file exceeds the maximum size of an orchestr8 binary, {file.MAX_FILE_BYTES} bytes"
+                )
         part = self._places.received(self._role, _UNFINISHED)
         length = part.stat().st_size if part.exists() else 0
         if length != piece.offset:

@@ -162,7 +162,7 @@ def test_version_that_responds_with_500_is_undone_or_reported(lab: Lab) -> None:
     trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
     (shell.directory / "serve").write_text(SERVE.replace("200 OK", "500 Broken"))
     failed = shell.run("orchestr8 deploy . -e COLOR=typo")
-    assert failed.returncode == 1 and "responds with 500. The previous version is still running" in failed.stderr
+    assert failed.returncode == 1 and "responds with 500. The previous release is still running" in failed.stderr
     assert ask(shell.host.ip, host, trust=trust) == (200, "v1 ")
 
     (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK CMD true\n")

@@ -15,7 +15,7 @@ class ReleaseSettings(ApiStruct, frozen=True, kw_only=True):
     """ReleaseSettings configures where orchestr8 releases are downloaded from."""
 
     url: Annotated[
-        str, about("Base URL of releases: a GitHub releases page, or a directory with VERSION/orchestr8.")
+        str, about("Base URL of the versions: a GitHub releases page, or a directory with VERSION/orchestr8.")
     ] = ""
 
 

@@ -67,7 +67,7 @@ class ClusterSettingsSpec(ApiStruct, frozen=True, kw_only=True):
     ingress: Annotated[IngressSettings, about("Whether, where and how Ingresses are served.")] = IngressSettings()
     gateway: Annotated[GatewaySettings, about("Whether and where Gateway API is served.")] = GatewaySettings()
     security: Annotated[SecuritySettings, about("Security settings of the cluster.")] = SecuritySettings()
-    releases: Annotated[ReleaseSettings, about("Download location of orchestr8 releases.")] = ReleaseSettings()
+    releases: Annotated[ReleaseSettings, about("Download location of orchestr8 versions.")] = ReleaseSettings()
     store: Annotated[StoreSettings, about("Share of the store that a namespace may use.")] = StoreSettings()
     api: Annotated[ApiSettings, about("Names and floating address of the API and the dashboard.")] = ApiSettings()
     authentication: Annotated[AuthenticationSettings, about("Single sign-on with OpenID Connect providers.")] = (

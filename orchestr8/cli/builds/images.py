@@ -105,7 +105,7 @@ class ImageBuild:
         try:
             self._ready = set(cluster.api.get(f"{paths.route}/nodes")["nodes"])
         except NotFound as error:
-            raise Forbidden("the master runs a release in which only cluster administrators may build") from error
+            raise Forbidden("the master runs a version in which only cluster administrators may build") from error
         self._nodes = cluster.api.get(paths.nodes)["items"]
         self._loaded = cluster.api.get(paths.images)["items"]
         self._prefix = f"localhost/{cluster.namespace}/{request.name}:"

@@ -87,4 +87,4 @@ def warn_if_following(cluster: Cluster, name: str) -> None:
         if (source := find_source(cluster, name)) is not None and source.get("application"):
             stop = f"orchestr8 source remove {name} -n {cluster.namespace}"
             url = source["spec"]["url"]
-            output.print_warnings([f"{name} follows {url}, so the next commit replaces this version. To stop: {stop}"])
+            output.print_warnings([f"{name} follows {url}, so the next commit replaces this release. To stop: {stop}"])

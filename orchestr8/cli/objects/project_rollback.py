@@ -74,7 +74,7 @@ def check_other_services(cluster: Cluster, app: LiveApplication, main: ResourceR
             advice = f"Roll back the services first: {undo} && {restore}"
     if behind and not data_plan["unfinished"]:
         names = ", ".join(sorted(behind))
-        raise Conflict(f"nothing was changed, because {names} would run another version on the old data. {advice}")
+        raise Conflict(f"nothing was changed, because {names} would run another release on the old data. {advice}")
 
 
 def _steps_of(cluster: Cluster, app: LiveApplication, plan: Any) -> dict[ResourceRef, Any]:

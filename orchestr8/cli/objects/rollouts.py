@@ -271,5 +271,5 @@ def revision_number(revision: Document) -> int:
 def no_earlier_revision(item: ResourceRef, numbers: list[int]) -> NotFound:
     message = f"{item.text} has no earlier revision" + (" that was released" if len(numbers) > 1 else "")
     if len(numbers) == 1 and numbers[0] > 1:
-        message += ": they were deleted, for example to free disk space. Deploy the earlier version again"
+        message += ": they were deleted, for example to free disk space. Deploy the earlier release again"
     return NotFound(message)

@@ -388,7 +388,7 @@ def _name_conflicts(missing: Sequence[tuple[ObservedHost, str]], cluster: Cluste
 def _binary_problems(hosts: Sequence[ObservedHost], program: ReleaseManifest | None) -> Iterator[str]:
     for host in hosts:
         if program is None:
-            yield "this orchestr8 is not a release binary, which the hosts need: specify one with --program"
+            yield "this orchestr8 is not the self-contained binary, which the hosts need: specify one with --program"
         elif host.architecture != program.architecture:
             yield (
                 f"{host} is {host.architecture}, but the binary is for {program.architecture}: specify another "

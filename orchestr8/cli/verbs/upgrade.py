@@ -72,9 +72,9 @@ def upgrade(open_cluster: Callable[[], Cluster], source: str | None, output_form
     verbs = [verb for verb in ("pause", "resume", "rollback") if options[verb]]
     params = _params(options)
     if len(verbs) + (source is not None) > 1:
-        raise click.UsageError("specify only one of a release, --pause, --resume and --rollback")
+        raise click.UsageError("specify only one of a version, --pause, --resume and --rollback")
     if params and source is None and verbs in ([], ["pause"]):
-        raise click.UsageError("these options require a release, --resume or --rollback")
+        raise click.UsageError("these options require a version, --resume or --rollback")
     with reporting_errors(), contextlib.closing(open_cluster()) as cluster:
         if source is not None:
             response = _start(cluster, source, params, skip_doctor=options["skip_doctor"])

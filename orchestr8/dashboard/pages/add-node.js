@@ -85,7 +85,7 @@ function joinInstructions({ token, address, expires, isRelease }, role) {
     h(
       "ol",
       { class: "instructions" },
-      h("li", isRelease ? "Copy the orchestr8 release file to the new host." : "Install orchestr8 on the new host."),
+      h("li", isRelease ? "Copy the orchestr8 binary to the new host." : "Install orchestr8 on the new host."),
       h(
         "li",
         `Run this command there as root. It works once, until ${new Date(expires).toLocaleTimeString()}.`,

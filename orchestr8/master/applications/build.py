@@ -148,7 +148,7 @@ async def _follow_build(session: ReleaseSession, workload: str, build: PendingBu
                 event = await stream.receive()
                 is_confirmed |= event.has_secrets
                 if not is_confirmed and (event.output or event.result):
-                    raise OperationFailed("a master runs a release that cannot use build secrets", "orchestr8 upgrade")
+                    raise OperationFailed("a master runs a version that cannot use build secrets", "orchestr8 upgrade")
                 session.run.print(BUILD_LOG, *output.add(event.output))
                 if event.waits_for is not None:
                     step = f"waiting for {event.waits_for}" if event.waits_for else f"building on {build.node}"
@@ -156,7 +156,7 @@ async def _follow_build(session: ReleaseSession, workload: str, build: PendingBu
                 if event.error or event.result:
                     break
     except (Forbidden, NotFound) as error:
-        message = f"node {build.node} or its master runs a release without builds"
+        message = f"node {build.node} or its master runs a version without builds"
         raise OperationFailed(message, "orchestr8 upgrade") from error
     except trio.EndOfChannel as error:
         raise Unavailable(f"the connection to node {build.node} was lost during the build") from error

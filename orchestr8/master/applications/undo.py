@@ -1,4 +1,4 @@
-"""Undo a failed or cancelled release, so that the previous version serves.
+"""Undo a failed or cancelled release, so that the previous release serves.
 
 Updated objects are restored, and a project loses its new services. Claims and databases stay, and so does all data,
 because undoing a migration discards writes.
@@ -31,7 +31,7 @@ from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_cl
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
 _LIST_SECONDS = 5.0
-_RUNNING_AGAIN, _STILL_RUNNING = "The previous version is running again", "The previous version is still running"
+_RUNNING_AGAIN, _STILL_RUNNING = "The previous release is running again", "The previous release is still running"
 
 
 async def undo_release(run: OperationRun) -> str:
@@ -43,7 +43,7 @@ async def undo_release(run: OperationRun) -> str:
     except Orchestr8Error as error:
         if is_transient(error):
             raise
-        outcome = f"The previous version could not be restored: {error.message}"
+        outcome = f"The previous release could not be restored: {error.message}"
     await warn_about_unapplied_values(session)
     ingress = session.view.get(Ingress, session.namespace, state.ingress)
     hosts = [rule.host or "" for rule in ingress.spec.rules] if ingress is not None else []
@@ -52,7 +52,7 @@ async def undo_release(run: OperationRun) -> str:
     may_have_written = has_migrated or state.stage >= ReleaseStage.COMMAND_SUCCEEDED
     outages = await describe_outages(run, await repair_command(session, state) if may_have_written else "", hosts)
     if outages and outcome in (_RUNNING_AGAIN, _STILL_RUNNING):
-        outcome = "The previous version is in place, but no longer works"
+        outcome = "The previous release is in place, but no longer works"
     elif outcome in (_RUNNING_AGAIN, _STILL_RUNNING) and (failures := await describe_earlier_failures(run, hosts)):
         outcome += f". {failures}"
     writer = "the release command" if state.runs_command else "the project's jobs"
@@ -78,7 +78,7 @@ async def repair_command(session: ReleaseSession, state: ReleaseState) -> str:
     """
     name, claims = _point_workload(state), snapshot_claims(session.view, session.namespace)[0]
     if not claims:
-        return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fixed version"
+        return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fix"
     listed, _ = await list_snapshots(session.deps, claims, _LIST_SECONDS)
     since = state.planned_at or session.deps.clock.now()
     snapshots = notes.with_notes(each for found in listed.values() for each in found)
@@ -120,7 +120,7 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
         )
     ):
         return "Nothing was undone, because another client has changed the Deployment"
-    session.run.progress.step("restoring the previous version")
+    session.run.progress.step("restoring the previous release")
     if is_written:
         await _remove_new_objects(session, state)
         for previous in (each for each in state.previous if each["kind"] != CLAIM):
@@ -135,7 +135,7 @@ async def _restore(session: ReleaseSession, state: ReleaseState) -> str:
         if live is None or live.get("status", {}).get("availableReplicas"):
             return _STILL_RUNNING
         return (
-            "The previous version is unchanged, but has no ready pod: see "
+            "The previous release is unchanged, but has no ready pod: see "
             f"`orchestr8 why deploy/{state.main} -n {session.namespace}`"
         )
     return await _wait_for_previous(session, state, is_written=is_written)
@@ -155,7 +155,7 @@ async def _wait_for_previous(session: ReleaseSession, state: ReleaseState, *, is
         await waiter.wait(object_key(each), template=each["spec"]["template"] if is_written else None)
     await wait_for_service_rules(session)
     if state.main and (main := await session.find("Deployment", state.main)) and not main["spec"]["replicas"]:
-        return f"The previous version is in place, but {state.main} is scaled to zero"
+        return f"The previous release is in place, but {state.main} is scaled to zero"
     recreates = any(each["spec"].get("strategy", {}).get("type") == "Recreate" for each in awaited)
     return _RUNNING_AGAIN if state.stops_pods or (is_written and recreates) else _STILL_RUNNING
 

@@ -78,7 +78,7 @@ async def _wait_for_verdict(session: ReleaseSession, state: ReleaseState, templa
         is_blamed = has_risen(counts, earlier) and all(each.status.available_replicas for each in databases)
         if is_blamed and errors_before is not None and counts[ERRORS] > errors_before:
             hint = await repair_command(session, state) if seen.claims else ""
-            kept = ", and the release stays, because the old version fails on this data" * state.breaks_previous
+            kept = ", and the release stays, because the old one fails on this data" * state.breaks_previous
             return f"the error rate rose after the release: {figures}. No data was rolled back{kept}", hint
         if now.timestamp() >= began + (seen.updates.watch_seconds or 0):
             session.run.print(RESULT, f"The release stays: {figures}.")

@@ -34,7 +34,7 @@ def check_may_build(identity: Identity, view: View, namespace: str) -> None:
         each.metadata.name for each in view.list(Node) if PRIVATE_FEATURE not in each.status.declared_features
     ]:
         raise Forbidden(
-            f"only administrators may build while node {older[0]} runs a release that cannot keep images private: "
+            f"only administrators may build while node {older[0]} runs a version that cannot keep images private: "
             "ask an administrator to run `orchestr8 upgrade`"
         )
 

@@ -72,9 +72,7 @@ def continuing_obstacles(upgrade: Upgrade, observation: Observation) -> list[str
             return _cannot_upgrade_message(report)
         is_downgrade = is_newer(report.version, upgrade.version)
         if is_downgrade and upgrade.version not in report.placed:
-            return (
-                f"{upgrade.version} is not installed on the host: run `install` there with that version's release file"
-            )
+            return f"{upgrade.version} is not installed on the host: run `install` there with that version's binary"
         return ""
 
     obstacles = _group_by_obstacle(observation, obstacle)
@@ -83,7 +81,7 @@ def continuing_obstacles(upgrade: Upgrade, observation: Observation) -> list[str
         obstacles.append(level_reason)
     reports = [host.report for target, host in observation.hosts.items() if target.role == MASTER and host.report]
     if not upgrade.rollback and not any(report.has_file(upgrade.version) for report in reports):
-        obstacles.append(f"no master has the release file of {upgrade.version} any more: run orchestr8 upgrade FILE")
+        obstacles.append(f"no master has the binary of {upgrade.version} any more: run orchestr8 upgrade FILE")
     return [*obstacles, *_common_obstacles(upgrade, observation)]
 
 

@@ -3,7 +3,7 @@
 Run `make .tmp/django` first. The required verdicts are:
 
 - It adds a column: released.
-- It renames a column: released, and the old version stops first.
+- It renames a column: released, and the old release stops first.
 - A page fails, a linked stylesheet is missing, or the server exits at its 20th request: stopped.
 - Its migration fails, or breaks a page, only with production's rows: stopped.
 
@@ -116,8 +116,8 @@ def _follow_release(shop: DjangoShop, operations: Watcher, digest: str) -> tuple
 def _find_mistakes(version: Version, verdict: str, report: str) -> Iterator[str]:
     if verdict != ("RehearsalFailed" if version.is_bad else "Released"):
         yield f"the verdict is {verdict}"
-    if ("breaks the old version" in report) != (version.change is Change.RENAMED_COLUMN):
-        yield "the verdict on the old version is wrong"
+    if ("breaks the old release" in report) != (version.change is Change.RENAMED_COLUMN):
+        yield "the verdict on the old release is wrong"
     expected = (*_REPORTED[version.change], f"Ignoring {_OUTSIDE_PAGE}", "The migration took")
     yield from (f"the report lacks {each!r}" for each in expected if each not in report)
 

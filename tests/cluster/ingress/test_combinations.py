@@ -123,7 +123,7 @@ def test_deploy_during_a_move_holds_requests_or_is_undone(shop: Shop, terminals:
     with shop.moving("shop", "shop-data", terminals):
         crashing = terminals.submit(shop.deploy, "--env=VERSION=3", "--env=PATH=/missing")
         shop.wait_for_step("waiting for operation move-")
-    with pytest.raises(LabFailed, match=r"previous\s+version\s+is\s+running\s+again"):
+    with pytest.raises(LabFailed, match=r"previous\s+release\s+is\s+running\s+again"):
         crashing.result()
     assert shop.run("exec", "deploy/shop", "--", "sh", "-c", "echo $VERSION") == "2\n"
     assert wait_for_response(shop.cluster.workers[0].ip, HOST, "/cgi-bin/row?null") == "stored\n"

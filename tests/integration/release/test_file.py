@@ -54,7 +54,7 @@ def test_text_mode_copy_and_non_release_file_get_specific_errors(release):
     with pytest.raises(BadRelease, match="copied as text"):
         file.read_manifest(release)
     release.write_text("<html>404</html>")
-    with pytest.raises(BadRelease, match="is not an orchestr8 release"):
+    with pytest.raises(BadRelease, match="is not an orchestr8 binary"):
         file.read_manifest(release)
 
 

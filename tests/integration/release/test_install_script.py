@@ -126,7 +126,7 @@ def test_script_works_with_wget_and_names_missing_programs(site: Site) -> None:
 
 @pytest.mark.parametrize("machine", ["armv7l", "x86"])
 def test_architecture_without_a_release_is_refused(site: Site, machine: str) -> None:
-    assert f"there is no release for Linux {machine}" in site.refusal(machine=machine)
+    assert f"there is no binary for Linux {machine}" in site.refusal(machine=machine)
 
 
 def test_modified_or_truncated_binary_is_not_run(site: Site) -> None:
@@ -139,11 +139,11 @@ def test_modified_or_truncated_binary_is_not_run(site: Site) -> None:
 def test_checksums_need_a_signature_by_the_key_in_the_script(site: Site) -> None:
     with (site.files / "SHA256SUMS").open("a") as sums:
         sums.write(f"{'0' * 64}  {BINARY}\n")
-    assert "is not signed by the release key" in site.refusal()
+    assert "is not signed by the publisher's key" in site.refusal()
     site.sign_again(SigningKey.generate())  # this also replaces the server's signing-key.pem
-    assert "is not signed by the release key" in site.refusal()
+    assert "is not signed by the publisher's key" in site.refusal()
     (site.files / "SHA256SUMS.sig").write_bytes(b"")
-    assert "is not signed by the release key" in site.refusal()
+    assert "is not signed by the publisher's key" in site.refusal()
     (site.files / "SHA256SUMS.sig").unlink()
     assert f"cannot download {site.url}/SHA256SUMS.sig" in site.refusal()
 

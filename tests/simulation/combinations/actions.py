@@ -96,14 +96,14 @@ def _says_down(report: str) -> bool:
 def _check_report(owner: Owner, version: Version, report: str) -> None:
     report, site, app = " ".join(report.split()), owner.site(version.app), version.app
     version.is_untried = "has no replicas" in report
-    if "The previous version is" not in report or _says_down(report) or site.is_deleted:
+    if "The previous release is" not in report or _says_down(report) or site.is_deleted:
         return
     if any(each.spec.type in (operations.RELEASE, operations.RESTORE) for each in owner.unfinished()):
         return  # the next one may have changed the site already
     if owner.has_crashed and owner.images.newest(app) is not version:
         return  # after a crash, a report is judged only when all operations have ended
     if not owner.suits_schema(site) or owner.version(app).flaw or owner.version(site.worker) is version:
-        owner.report("untrue report: the previous version is running", report[-300:])
+        owner.report("untrue report: the previous release is running", report[-300:])
 
 
 async def _follow(owner: Owner, release: operations.Operation, version: Version) -> None:

@@ -39,7 +39,7 @@ async def deploy(owner, options="", *, app="wiki", passes=False, flaw="", migrat
 def test_breaking_migration_passes_and_a_visited_page_that_breaks_does_not(perform):
     async def story(owner):
         report = await deploy(owner, "--rehearse", migration="breaks", passes=True)
-        assert "breaks the old version" in report and "The migration took" in report
+        assert "breaks the old release" in report and "The migration took" in report
         refusal = " ".join((await owner.attempt("rollout undo app/wiki")).stderr.split())
         assert "revision 1 fails on the migrated data" in refusal
         await owner.cluster.run(re.search("`orchestr8 (annotate .*?)`", refusal)[1])
@@ -115,7 +115,7 @@ def test_release_fails_if_the_old_version_does_not_respond_in_the_copy(perform):
         proxy.worker.host.volumes.sampled[proxy.sandbox.pod_uid] = f"{uid} wiki.default.test /visited\n".encode()
         await trio.sleep(10)  # the worker collects the sample
         owner.version("wiki").crashes_after = 1
-        assert "could not run: the old version does not respond" in await deploy(owner, "--rehearse", flaw="500")
+        assert "could not run: the old release does not respond" in await deploy(owner, "--rehearse", flaw="500")
 
     perform(story)
 

@@ -83,7 +83,7 @@ async def test_drain_waits_for_a_release_command_without_delaying_other_namespac
         assert "Waiting" not in await succeeded(cluster.start(deploy(cluster, "b1", "-n blog")))
         assert cordoned(cluster) == [other] and running_commands(cluster)
         await cluster.run(f"rollout cancel {release.name}")
-        assert "The previous version is running again" in (await hung.result()).output
+        assert "The previous release is running again" in (await hung.result()).output
         assert f"node/{node} drained" in await succeeded(drain)
 
 

@@ -42,7 +42,7 @@ async def test_release_command_env_file_and_followers(tmp_path, autojump_clock):
         broken = command.replace("exit 0", "exit 1")
         failed = await cluster.fail(deploy(cluster, "v2", f"-e MODE=broken --env-file {env_file} {broken}"))
         assert "the new secret variables were not applied" in failed
-        assert "| migrating to v2 in broken" in failed and "exited with code 1. The previous version is still" in failed
+        assert "| migrating to v2 in broken" in failed and "exited with code 1. The previous release is still" in failed
         assert (served(cluster), pod_uids(), await image_of("cronjob/report")) == (["v1"], pods, v1)
 
         output = await output_of(deploy(cluster, "v2", f"--env-file {env_file}"))
@@ -70,7 +70,7 @@ async def test_application_with_a_volume_is_snapshotted_first_and_serves_again_a
     async with simulated_cluster(tmp_path) as cluster:
         await cluster.run(deploy(cluster, "v1", f"{VOLUME} {MIGRATE}"))
         failed = await cluster.fail(deploy(cluster, "v2", check=FAILING_CHECK))
-        assert "the database is missing" in failed and "The previous version is running again" in failed
+        assert "the database is missing" in failed and "The previous release is running again" in failed
         assert state() == (["v1"], ["v1", "v2"])
         history = await cluster.run("rollout history deploy/shop")
         assert re.findall(r"(?m)^\d +\S+ +(\w+)", history) == ["failed", "current"]
@@ -143,7 +143,7 @@ async def test_failed_deploy_is_undone_whichever_step_kills_the_leader(tmp_path,
         for step in cluster.every_step():
             async with cluster.killing_leader_at(step):
                 failed = await cluster.fail(deploy(cluster, f"v{step}", options, check=check))
-                assert cause in failed and "The previous version is still running" in failed, failed
+                assert cause in failed and "The previous release is still running" in failed, failed
                 assert [each.metadata.uid for each in cluster.pods("shop-")] == [pod.metadata.uid]
                 assert cluster.view.get(Deployment, "default", "shop").spec == spec and served(cluster) == ["v0"]
         assert cluster.kills >= 8 and all(each.is_finished for each in operations_in(cluster.view))

@@ -19,7 +19,7 @@ async def test_release_that_begins_during_a_restart_is_undone(tmp_path, autojump
             "v2 is written", lambda: any(":v2" in p.spec.containers[0].image for p in cluster.pods())
         )
         await cluster.run(f"uncordon {pod.spec.node_name}")
-        assert "The previous version is running again" in " ".join((await client.result()).output.split())
+        assert "The previous release is running again" in " ".join((await client.result()).output.split())
         assert served(cluster) == ["v1"]
 
 
@@ -35,7 +35,7 @@ async def test_undo_skips_a_revision_that_never_served(tmp_path, autojump_clock)
 async def test_nothing_is_undone_if_no_version_has_served(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path) as cluster:
         for version in ("v1", "v2"):
-            assert "previous version" not in await cluster.fail(deploy(cluster, version, check=FAILING_CHECK))
+            assert "previous release" not in await cluster.fail(deploy(cluster, version, check=FAILING_CHECK))
         assert "shop:v2" in await cluster.run("get deploy/shop -o yaml")
 
 

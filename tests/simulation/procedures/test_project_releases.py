@@ -44,7 +44,7 @@ async def test_one_crashing_service_undoes_the_whole_project(tmp_path, autojump_
             "web": service(cluster, "bad", CRASH, depends_on=["api", "agent", "cache"]),
         }
         failed = await cluster.fail(deploy(tmp_path, second))
-        assert "no such table" in failed and "The previous version is running again" in failed
+        assert "no such table" in failed and "The previous release is running again" in failed
         assert running(cluster) == ["agent v1", "api v1", "web v1"] and await specs() == before
         assert "failed" in await cluster.run("rollout history deploy/api")
 
@@ -93,7 +93,7 @@ async def test_project_is_released_once_whichever_step_kills_the_leader(tmp_path
             versions.append(version)
             assert cluster.storage.read("data") == versions
         assert cluster.kills >= 15
-        assert "The previous version is running again" in await cluster.fail(project("next", "; exit 1"))
+        assert "The previous release is running again" in await cluster.fail(project("next", "; exit 1"))
         assert running(cluster) == [f"api {version}", f"web {version}"]
 
 

@@ -30,7 +30,7 @@ async def test_revoking_a_user_cancels_the_queued_release_and_the_other_can_be_u
         assert "because jo was revoked" in " ".join((await second.result()).output.split())
 
         await cluster.run(" ".join(result.stderr.rpartition("orchestr8 ")[2].split()))
-        assert "previous version is running again" in " ".join((await first.result()).output.split())
+        assert "previous release is running again" in " ".join((await first.result()).output.split())
         assert served(cluster) == ["v1"]
 
         await cluster.run("create rolebinding jo --clusterrole=edit --user=jo")

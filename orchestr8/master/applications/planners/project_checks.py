@@ -125,7 +125,7 @@ def _check_nodes(view: View, converted: ConvertedProject) -> None:
         sysctls = template["spec"].get("securityContext", {}).get("sysctls", ())
         if annotation(template, DOCKER_OPTIONS) or not all(is_safe_sysctl(each["name"]) for each in sysctls):
             raise OperationFailed(
-                f"{owner} uses devices, sysctls, a user name or a shared pod, which the release on {older} does not "
+                f"{owner} uses devices, sysctls, a user name or a shared pod, which the version on {older} does not "
                 "support",
                 "finish the upgrade with `orchestr8 upgrade`",
             )

@@ -1,4 +1,4 @@
-"""The steps of a rehearsal: the old version, the migration, the new version, and the old one again."""
+"""The steps of a rehearsal: the old release, the migration, the new release, and the old one again."""
 
 from __future__ import annotations
 
@@ -64,12 +64,12 @@ def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan) -> bool:
     elif any(has_served(session.view, each) for key, each in checked.plan.live.items() if key[0] in WORKLOAD_KINDS):
         return True
     else:
-        session.run.print(NOTE, "No version has served yet, so rehearsals begin with the next release.")
+        session.run.print(NOTE, "No release has served yet, so rehearsals begin with the next one.")
     return False
 
 
 async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_command: bool, stops_pods: bool) -> bool:
-    """Return whether the migrated data breaks the old version. Raises OperationFailed.
+    """Return whether the migrated data breaks the old release. Raises OperationFailed.
 
     The error reaches events and alerts, so it names no page.
     """
@@ -78,7 +78,7 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
         await rehearsal.try_old_version()
         reason = REHEARSAL_FAILED
         await rehearsal.try_new_version(runs_command=runs_command, stops_pods=stops_pods)
-        session.run.print(NOTE, f"The new version has passed its rehearsal{rehearsal.migration_note}.")
+        session.run.print(NOTE, f"The new release has passed its rehearsal{rehearsal.migration_note}.")
     except Orchestr8Error as error:
         session.run.check_cancelled()
         if is_transient(error):
@@ -93,7 +93,7 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
                 if _is_update(session, checked) or recorded_rehearsal(checked.plan.live.values())[0]
                 else " and deploy with --rehearse again"
             )
-            hint = f"fix that{repeat}, or deploy this version anyway with --ignore-rehearsal"
+            hint = f"fix that{repeat}, or deploy this release anyway with --ignore-rehearsal"
             raise OperationFailed(f"{message}. Production is unchanged", hint, reason) from error
         session.warn(f"{message}. The release continues because of --ignore-rehearsal")
     return reason == REHEARSAL_FAILED and await rehearsal.breaks_old_version()
@@ -111,7 +111,7 @@ class _Rehearsal:
         self._old_images = dict(self._find_running_digests())
 
     def _find_running_digests(self) -> Iterator[tuple[str, str]]:
-        """In the copy, a tag that both versions have could give the new image to the old version."""
+        """In the copy, a tag that both versions have could give the new image to the old release."""
         view = self._production.view
         for key in (key for key in self._changed if key[0] != "Job"):
             tags = {each.partition("@")[0] for each in images_of(self._checked.results[key])}
@@ -146,10 +146,10 @@ class _Rehearsal:
         sample = await self._client.read_sample()
         self._old = old = await self._client.visit([*self._required, *sample], _OLD_SECONDS)
         old.statuses |= (await self._client.visit(old.working, _OLD_SECONDS)).statuses  # a link may work only once
-        if sample and not old.working and NO_RESPONSE in old.statuses.values():  # every new version would pass
-            raise OperationFailed("the old version does not respond in the copy, so no page can be compared")
+        if sample and not old.working and NO_RESPONSE in old.statuses.values():  # every new release would pass
+            raise OperationFailed("the old release does not respond in the copy, so no page can be compared")
         counts = f"{len(old.working)} of {len(old.statuses)} pages in the copy ({len(sample)} from recent visits)"
-        copy.run.print(NOTE if old.working else WARNING, f"The old version serves {counts}.")
+        copy.run.print(NOTE if old.working else WARNING, f"The old release serves {counts}.")
         for page in [each for each in old.statuses if each not in old.working][:_REPORTED_MAX]:
             copy.print(NOTE, f"Ignoring {page.path}, which already fails: {old.statuses[page] or 'no response'}")
 
@@ -166,7 +166,7 @@ class _Rehearsal:
         await copy.put([self._checked.results[object_key(each)] for each in plan.site])
         await self._wait(each.key for each in plan.workloads)
         self._outage_seconds = trio.current_time() - started
-        copy.print(NOTE, f"The new version was ready after {self._outage_seconds:.1f} s, including any migration.")
+        copy.print(NOTE, f"The new release was ready after {self._outage_seconds:.1f} s, including any migration.")
         await self._check_new_version()
 
     async def _start(self, workloads: Iterable[PlannedWorkload]) -> None:
@@ -203,7 +203,7 @@ class _Rehearsal:
         await copy.pause("checking for crashes", _CRASH_REPORT_SECONDS)
         crashed = [key for key, count in self._count_exits().items() if count > exits.get(key, 0)]
         broken, removed = compare_pages(self._old, new, self._required)
-        copy.print(WARNING, *(f"the new version removes {each}" for each in removed[:_REPORTED_MAX]))
+        copy.print(WARNING, *(f"the new release removes {each}" for each in removed[:_REPORTED_MAX]))
         if not broken and not crashed:
             return
         # The repeated requests have pushed the errors out of the end of the log.
@@ -214,12 +214,12 @@ class _Rehearsal:
                     is_restarted = bool(crashed and each.restart_count and each.state and each.state.running)
                     log = CrashLog(pod.metadata.name, each.name, previous=is_restarted)
                     await copy.print_log(log, f"Last log lines of {log.pod}:", _LOG_LINES)
-        copy.print(WARNING, *(f"the new version breaks {each}" for each in broken[:_REPORTED_MAX]))
+        copy.print(WARNING, *(f"the new release breaks {each}" for each in broken[:_REPORTED_MAX]))
         cause = "crashed after some requests" if crashed else f"breaks {len(broken)} of {len(new.statuses)} pages"
-        raise OperationFailed(f"the new version {cause}")
+        raise OperationFailed(f"the new release {cause}")
 
     async def breaks_old_version(self) -> bool:
-        """Start the old version last, as an undo would, because the new one may have migrated when it started."""
+        """Start the old release last, as an undo would, because the new one may have migrated when it started."""
         copy, live = self._copy, self._plan.live
         keys = [key for key in self._changed if key[0] != "Job" and key in live]
         if not self._old.working or not self._plan.main:
@@ -235,8 +235,8 @@ class _Rehearsal:
         except OperationFailed as error:
             broken = [error.message]
         if broken:
-            copy.print(NOTE, *(f"The old version on the migrated data: {each}" for each in broken[:_REPORTED_MAX]))
-            copy.warn("the migration breaks the old version, so it stops first, and a rollback needs --with-data")
+            copy.print(NOTE, *(f"The old release on the migrated data: {each}" for each in broken[:_REPORTED_MAX]))
+            copy.warn("the migration breaks the old release, so it stops first, and a rollback needs --with-data")
             if self._outage_seconds > HOLD_SECONDS_MAX:
                 copy.warn(f"expect an outage, because requests are held for at most {HOLD_SECONDS_MAX} s")
         return bool(broken)

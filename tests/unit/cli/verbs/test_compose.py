@@ -276,7 +276,7 @@ async def test_docker_options_are_not_sent_to_a_node_of_an_earlier_release() -> 
         await shop.api.request("POST", "/api/v1/nodes", node)
         for keys in ("user: nobody", "devices: [/dev/fuse]", "sysctls: [net.core.somaxconn=9]"):
             write({"compose.yaml": one_service(keys)})
-            assert "the release on old does not support" in (await shop("up", code=1)).stderr and not shop.names()
+            assert "the version on old does not support" in (await shop("up", code=1)).stderr and not shop.names()
         write({"compose.yaml": one_service("")})
         assert "web: data in an image's VOLUME is kept only if" in (await shop("up")).stderr
 

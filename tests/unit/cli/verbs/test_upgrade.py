@@ -123,8 +123,8 @@ def test_download_errors_name_the_cause(releases):
     for source, place, error, words in (
         ("3.0", releases, BadRelease, r"is version 2\.0\+g1, not 3\.0"),
         ("4.0", releases, Failure, r"/4\.0/orchestr8: 404 .*/download/v4\.0/orchestr8-x86_64: 404"),
-        ("4.0", "", Failure, "have no release URL"),
-        (f"{releases}/3.0/", "", BadRelease, r"^http://\S+/3\.0/ is not an orchestr8 release"),
+        ("4.0", "", Failure, "have no download URL"),
+        (f"{releases}/3.0/", "", BadRelease, r"^http://\S+/3\.0/ is not an orchestr8 binary"),
         ("file:///nowhere/orchestr8", "", Failure, "cannot download"),
         (
             releases.replace("//", "//anna:secret@"),

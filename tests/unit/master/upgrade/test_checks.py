@@ -71,4 +71,4 @@ def test_upgrade_cannot_resume_without_its_release_file() -> None:
     model = Model()
     model.hosts["m1"].received.clear()
     (line,) = checks.continuing_obstacles(model.upgrade, model.observe())
-    assert line == "no master has the release file of 2.0 any more: run orchestr8 upgrade FILE"
+    assert line == "no master has the binary of 2.0 any more: run orchestr8 upgrade FILE"
