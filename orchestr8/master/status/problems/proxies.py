@@ -13,9 +13,9 @@ from collections.abc import Iterator
 
 import msgspec
 
-from orchestr8.api.network.ingress import IngressClass
+from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.ingress.classic import CONTROLLER, controller, routing
+from orchestr8.master.ingress.classic import CLASS, CONTROLLER, controller, routing
 from orchestr8.master.ingress.classic.summaries import full_name
 from orchestr8.master.ingress.gateway import addresses
 from orchestr8.master.ingress.gateway.hosts import survey
@@ -155,7 +155,16 @@ def _without_a_controller(view: View) -> list[Problem]:
 
     Any other ingress controller would have an IngressClass, and would not serve an Ingress that names ours.
     """
-    has_other = any(each.spec.controller != CONTROLLER for each in view.list(IngressClass))
+    # Our own class does not exist until ingress is first enabled.
+    is_ours = {CLASS: True} | {
+        each.metadata.name: each.spec.controller == CONTROLLER for each in view.list(IngressClass)
+    }
+
+    def is_waiting(ingress: Ingress) -> bool:
+        if name := ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS):
+            return is_ours.get(name, False)
+        return all(is_ours.values()) and not (ingress.status.load_balancer and ingress.status.load_balancer.ingress)
+
     return [
         Problem(
             reason="IngressIsOff",
@@ -164,9 +173,8 @@ def _without_a_controller(view: View) -> list[Problem]:
             remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_ENABLE_PATCH}'",
             lasting=True,
         )
-        for each in routing.served_ingresses(view)
-        if each.spec.ingress_class_name
-        or not (has_other or (each.status.load_balancer and each.status.load_balancer.ingress))
+        for each in view.list(Ingress)
+        if is_waiting(each) and not each.metadata.deletion_timestamp
     ]
 
 
