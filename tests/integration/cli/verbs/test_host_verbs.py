@@ -221,7 +221,7 @@ def test_repeating_a_join_in_the_foreground_starts_the_role_without_the_master(f
     rotated = join.master_identity(tmp_path / "rotated", Authorities(ca.create(today())), "m2", ["127.0.0.2"], today())
     files.save_identity(tmp_path / "m2" / "pki", rotated)
     assert "the role runs" in ok(*words).stdout
-    assert run(*words, "--name", "m3").exit_code == 4
+    assert run(*("m3" if each == "m2" else each for each in words)).exit_code == 4
     (tmp_path / "token").write_text(f"{token.rpartition('.')[0]}.{'0' * 64}")
     assert run(*words).exit_code == 4
 
