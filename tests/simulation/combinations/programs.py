@@ -264,7 +264,8 @@ class Programs:
                 (WORKER_COMMAND,): self._work,
                 (HEALTH_COMMAND,): self._check,
             }
-            main = commands.get(process.argv, self._serve_application)
+            is_worker = "PROCFILE_" in " ".join(process.argv)
+            main = commands.get(process.argv, self._work if is_worker else self._serve_application)
         elif re.search("/postgres[:@]", spec.image):
             is_server = spec.name == CONTAINER and process.argv == spec.command
             main = self._serve_database if is_server else self._run_database_script
