@@ -13,6 +13,7 @@ from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.applications.health import recorded_check, unhealthy_after_seconds
 from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host
+from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import record_origin, recorded_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
 from orchestr8.applications.project_request import ProjectDatabase, UpOptions
@@ -113,17 +114,18 @@ class _Converter:
         is_served = self._source.up is None or any(each.service in written.services for each in template.sites[:1])
         hosts, frontend = self._choose_frontend() if is_served else (HostChange(), None)
         sites = self._name_sites(template, frontend)
-        project = self._with_images(frontends.without_proxy_ports(written, frontend) if frontend else written)
+        is_deployed = self._source.up is None or self._was_deployed()
+        served = frontend or (self._deployed_frontend() if is_deployed else None)
+        project = self._with_images(frontends.without_proxy_ports(written, served) if served else written)
         state = recorded_state(project, self._workloads, [each for each in request.live if each["kind"] == CLAIM])
         converted = self._convert(with_hosts(project, sites), state)
         checks = _declared_checks(written)
         origin = self._options.origin
-        if self._source.up is not None:  # it keeps what an earlier `deploy` has added
+        if self._source.up is not None:
             origin = next(filter(None, map(recorded_origin, self._workloads)), origin)
-        if self._source.up is None or origin or (self._site and not template.sites):
-            probed = frontend or self._deployed_frontend()
-            checks |= self._use_image_checks(probed, converted)
-            frontends.use_rolling_updates(written, probed, converted)
+        if is_deployed:
+            checks |= self._use_image_checks(served, converted)
+            frontends.use_rolling_updates(written, served, converted)
         if self._source.up is not None and written.settings.hosts and not (self._site or frontend):
             converted.warnings.append("x-orchestr8.hosts: these names are not served: use `orchestr8 deploy DIR`")
         for *_, workload in converted.services.values():
@@ -167,9 +169,19 @@ class _Converter:
             raise ConfigError("with a Compose file, --service and --port require --host")
         return hosts, None
 
+    def _was_deployed(self) -> bool:
+        """Return whether the workloads have additions of `deploy`, which `compose up` keeps.
+
+        The dashboard records no origin, but a Compose file cannot produce a TCP probe.
+        """
+        return any(
+            recorded_origin(each) or (self._site and "tcpSocket" in main_container(each).get("readinessProbe", ()))
+            for each in self._workloads
+        )
+
     def _deployed_frontend(self) -> frontends.Frontend | None:
         """Return the frontend whose site `compose up` leaves alone, unless it omits that service or its port."""
-        if self._source.up is not None and (live := self._site.get("Service")):
+        if self._source.up is not None and "Ingress" in self._site and (live := self._site.get("Service")):
             with suppress(BadRequest):
                 return frontends.choose_frontend(self._written, "", "", None, live)
         return None
