@@ -493,7 +493,7 @@ def test_server_with_a_different_ca_is_rejected(cli: Program) -> None:
 
 def test_help_includes_examples(cli: Program) -> None:
     output = cli.out("--help")
-    assert "orchestr8 example > web.yaml" in output and "Explain why an application is not working" in output
+    assert "orchestr8 rollback app/shop" in output and "Explain why an application is not working" in output
     assert cli.out("get", "--help").count("orchestr8 get") >= 5
 
 
