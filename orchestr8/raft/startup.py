@@ -25,7 +25,7 @@ from orchestr8.raft.core.replica import Replica
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.recovery import RecoveredMaster, recover
-from orchestr8.raft.health import audit, disk_reserve, longer_log, stale_disks
+from orchestr8.raft.health import audit, disk_reserve, longer_log, lost_writes, stale_disks
 from orchestr8.raft.leader_probe import PROBE_LEADER
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
@@ -106,6 +106,7 @@ async def open_store(
         admin.PAUSE.handled_by(store.write_pauses.serve),
         stale_disks.REPORT.handled_by(store.stale_disks.serve),
         longer_log.LOG_END.handled_by(store.longer_log.serve),
+        lost_writes.LACKS_ENTRY.handled_by(store.lost_writes.serve),
         rejoin.FOUNDED.handled_by(rejoining.serve_founded),
         rejoin.REPLACE.handled_by(rejoining.serve_replace),
     )

@@ -35,6 +35,7 @@ from orchestr8.raft.health import audit, feature_level, stats
 from orchestr8.raft.health.disk_reserve import DiskReserve
 from orchestr8.raft.health.kept_logs import KeptLogs
 from orchestr8.raft.health.longer_log import LongerLogFinder
+from orchestr8.raft.health.lost_writes import LostWriteDetector
 from orchestr8.raft.health.stale_disks import StaleDisks
 from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.leader_probe import LeaderProbe
@@ -69,6 +70,7 @@ class ReplicatedStore:
         self._transport = transport
         self.auditor = audit.StateAuditor(settings.node_id, driver, transport)
         self.stale_disks = StaleDisks(settings.node_id, driver, transport)
+        self.lost_writes = LostWriteDetector(driver, transport)
         self.kept_logs = KeptLogs(driver.disk)
         self.longer_log = LongerLogFinder(driver, transport)
         self._waits = Waits(self._has_leader)
@@ -334,6 +336,7 @@ class ReplicatedStore:
             nursery.start_soon(self.disk_reserve.run)
             nursery.start_soon(self.feature_level.run)
             nursery.start_soon(self.stale_disks.run)
+            nursery.start_soon(self.lost_writes.run)
             nursery.start_soon(self.kept_logs.run)
             nursery.start_soon(self.longer_log.run)
 

@@ -53,6 +53,11 @@ class LogEntries:
         position = index - self._log[0][1]
         return self._log[position][2] if 0 <= position < len(self._log) else None
 
+    def command_at(self, index: int) -> bytes | None:
+        """Return the command at ``index``, or None at the base and outside the log."""
+        position = index - self.base_index
+        return self._log[position][0] if 0 < position < len(self._log) else None
+
     def compaction_index(self, index: int, entries: int, size_bytes: int) -> int:
         """Return the index up to which to compact the log, given a snapshot that ends at ``index``.
 

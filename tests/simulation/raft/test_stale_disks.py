@@ -6,6 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8 import limits
 from orchestr8.raft.files.journal import PREFIX
 from orchestr8.raft.membership.founding import KEPT
 from tests.simulation.raft.cluster import Cluster, put, running
@@ -67,11 +68,14 @@ async def test_rolled_back_master_does_not_elect_a_leader_that_lacks_writes(
             assert (stale_disk.name, stale_disk.is_behind) == (old, False)
 
 
-_REUSED_TERM = pytest.mark.xfail(strict=True, reason="the majority reuses a term, so Raft takes the logs for equal")
-
-
-@pytest.mark.parametrize("is_leader", [True, pytest.param(False, marks=_REUSED_TERM)])
-async def test_log_with_writes_lost_by_the_majority_is_preserved(autojump_clock: MockClock, is_leader) -> None:
+@pytest.mark.parametrize(("new_writes", "is_compacted"), [(1, False), (30, False), (1, True)])
+@pytest.mark.parametrize("is_leader", [True, False], ids=["new term", "reused term"])
+async def test_log_with_writes_lost_by_the_majority_is_preserved(
+    autojump_clock: MockClock, monkeypatch, is_leader, new_writes, is_compacted
+) -> None:
+    if is_compacted:
+        monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 20)
+        monkeypatch.setattr(limits, "LOG_ENTRIES_KEPT_AFTER_SNAPSHOT", 1)
     async with running() as cluster:
         await _write(cluster, await cluster.wait_leader(), 0, 5)
         leader = await cluster.wait_leader()
@@ -86,11 +90,11 @@ async def test_log_with_writes_lost_by_the_majority_is_preserved(autojump_clock:
         for name in old:
             cluster.disks[name].files = copies[name]
         await cluster.start(*old)
-        await _write(cluster, old[0], 100, 1)
+        await _write(cluster, old[0], 100, new_writes)
         cluster.launch(newest)
         await trio.sleep(5)
         await cluster.converge()
-        assert [_writes(cluster, name) for name in cluster.members] == [6] * 3
+        assert [_writes(cluster, name) for name in cluster.members] == [5 + new_writes] * 3
         assert [name for name, store in cluster.stores.items() if store.status().has_kept_log] == [newest]
         kept = {name: data for name, data in cluster.disks[newest].files.items() if name.startswith(KEPT)}
         journals = [name for name in held if name.startswith(PREFIX)]
