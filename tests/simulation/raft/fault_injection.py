@@ -27,6 +27,7 @@ SORTS = {
     "hand over": 2,
 }
 _ON_DISK = frozenset({"before_journal_sync", "before_segment_switch", "before_snapshot_write", "mid_install"})
+_CLAIM_POINTS = ("before_claim", "after_claim")
 _PLANNED_AT_ONCE = 4
 # before_rename exists only in the real disk; SimDisk.crash covers that case
 _PLANNED_POINTS = [point for point in POINTS if point != "before_rename"]
@@ -100,6 +101,7 @@ class FaultInjector:
                 await cluster.kill(*names)
             case "fault point":
                 self._plan(name)
+                await self._provoke_claim(name)
             case "cut":
                 network.cut(name, other)
             case "one way":
@@ -127,6 +129,13 @@ class FaultInjector:
             if point in _ON_DISK:
                 actions += ("full",)
             self.plan.planned[point, name] = self.cluster.random.choice(actions)
+
+    async def _provoke_claim(self, name: str) -> None:
+        """Make ``name`` the leader if a fault awaits its claim, because it would rarely win an election in time."""
+        leader = self.cluster.leader()
+        if leader not in (None, name) and any((point, name) in self.plan.planned for point in _CLAIM_POINTS):
+            with trio.move_on_after(2.0):
+                await self.cluster.stores[leader].transfer_leadership(avoid=self.cluster.members.keys() - {name})
 
     async def _swizzle(self, names: list[str]) -> None:
         """Cut random one-way links one at a time, then restore them in a different order."""
