@@ -52,6 +52,7 @@ from orchestr8.util.clock import to_seconds
 
 _NODE_NOT_READY = "NodeNotReady"  # the reason that this controller sets on a pod's Ready condition
 _POLL_SECONDS = 1.0  # how quickly resumed heartbeats are noticed
+_NODE_READS_PER_SECOND = 100_000  # during a mass failure, in which each reconcile reads every node
 _CONDITION_TAINTS = {
     "NetworkUnavailable": NETWORK_UNAVAILABLE_TAINT,
     "MemoryPressure": MEMORY_PRESSURE_TAINT,
@@ -81,7 +82,8 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
     # This check reads every node, and a silent node is reconciled every second, so it runs only before an eviction.
     if evicted and not updated.is_ready and is_mass_failure(view, key.name, now, detector):
-        evicted, due_at = _evictions(view, updated, pods, silent, True, now, detector)
+        is_mass = True
+        evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
     events = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted
     ]
@@ -100,7 +102,9 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     if updated != node and updated.is_ready != node.is_ready:
         events.append(_readiness_event(updated))
     is_watched = silent or not updated.is_ready or (is_overdue and detector.host_answers(key.name, now))
-    return Plan(tuple(writes), tuple(events), _wake_at(key.name, is_watched, due_at, now, detector))
+    poll_seconds = max(_POLL_SECONDS, view.count("Node") ** 2 / _NODE_READS_PER_SECOND if is_mass else 0)
+    wake_at = _wake_at(key.name, poll_seconds if is_watched else None, due_at, now, detector)
+    return Plan(tuple(writes), tuple(events), wake_at)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -339,14 +343,14 @@ def _delete_orphaned_pods(view: View, name: str, now: Moment, detector: FailureD
 
 
 def _wake_at(
-    name: str, is_watched: bool, due_seconds: float | None, now: Moment, detector: FailureDetector
+    name: str, poll_seconds: float | None, due_seconds: float | None, now: Moment, detector: FailureDetector
 ) -> datetime:
     """Return when to requeue the node.
 
     A healthy node is checked when its lease would expire, and then until its host has been probed. An unhealthy or
     overloaded one is checked soon, to detect recovery and evict on time.
     """
-    seconds = _POLL_SECONDS if is_watched else detector.lease_seconds(name, now)
+    seconds = poll_seconds or detector.lease_seconds(name, now)
     if due_seconds is not None:
         seconds = min(seconds, due_seconds)
     return now.wall + timedelta(seconds=max(0.05, seconds))

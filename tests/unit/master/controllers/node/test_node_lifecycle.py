@@ -656,3 +656,15 @@ def test_pod_with_a_replicated_volume_waits_less_only_if_the_other_copy_can_take
     assert cluster.untouched_pods() == {"db"}
     cluster.pass_time(1)
     assert cluster.untouched_pods() == set()
+
+
+@pytest.mark.parametrize(("nodes", "seconds"), [(50, 1), (1_000, 10)])
+def test_large_cluster_polls_less_often_during_a_mass_failure(nodes, seconds):
+    cluster = Cluster(*(f"n{number}" for number in range(nodes)))
+    cluster.run_pod("a", "n0")
+    cluster.seen = {each.metadata.name: cluster.seconds for each in cluster.list(Node)}
+    for _ in range(2):
+        cluster.seconds += 120
+        plan = cluster.step(node_lifecycle.decide, Key("Node", "", "n0"), cluster.judge)
+    assert cluster.untouched_pods() == {"a"}
+    assert (plan.wake_at - cluster.now.wall).total_seconds() == seconds
