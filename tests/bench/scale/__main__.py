@@ -20,6 +20,7 @@ from tests.bench.scale.simulated import Scenario
 from tests.bench.scale.workload import Size
 
 _SIZES = (
+    Size(40, 1_200, 80),
     Size(50, 5_500, 500, masters=3, memory_target_mb=250),
     Size(125, 3_750, 250),
     Size(250, 7_500, 500),
@@ -30,7 +31,7 @@ _SIZES = (
 _QUICK_SIZE = Size(20, 200, 20, rollout=50, seconds=3, idle_seconds=3)
 _SYSTEMS = {"nodes": systems.orchestr8, "kubernetes": systems.kubernetes}
 _SIMULATED = {f"{name}-{size.nodes}": (start, size) for name, start in _SYSTEMS.items() for size in _SIZES}
-_DEFAULT = "hosts,nodes-50,nodes-500,nodes-1000,kubernetes-50"
+_DEFAULT = "hosts,nodes-50,nodes-500,nodes-1000,kubernetes-40,kubernetes-50"
 
 
 def _record(run, part, steps):
