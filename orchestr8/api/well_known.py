@@ -86,6 +86,7 @@ DOCKER_FEATURE = "DockerCompatibility"
 ISOLATE_FROM_NODE = "orchestr8.io/isolate-from-node"
 ISOLATION_FEATURE = "NodeIsolation"  # declared by a node that implements it
 ISOLATION_POLICY = "clone-isolation"  # the name of such a policy in the copy of a namespace
+BUILD_POLICY = "clone-builds"  # the policy that lets the builds of a preview download packages
 
 COPY_STATE = "compose.orchestr8.io/docker-copy"  # on a claim, for as long as Docker's volume has the current data
 COPYING, USED = "copying", "used"  # USED: services have run on it, so it may have changes that Docker lacks

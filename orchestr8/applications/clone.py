@@ -23,6 +23,7 @@ from orchestr8.api.well_known import (
     AUTO_GROW,
     AUTO_GROW_LIMIT,
     BEFORE_MIGRATION,
+    BUILD_POLICY,
     ISOLATE_FROM_NODE,
     ISOLATION_POLICY,
     PREFER_SNAPSHOTS,
@@ -38,7 +39,6 @@ from orchestr8.manifests import export
 
 SKIP = "orchestr8.io/skip-clone"  # "true" leaves an object out of copies, and makes the copy of a claim empty
 CLONE_OF = "orchestr8.io/clone-of"  # on the copy's Namespace, for people; the leader trusts only its own record
-_BUILD_POLICY = "clone-builds"
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "CronJob", "Pod")
 COPIED_KINDS = {
     **dict.fromkeys(("ServiceAccount", "Secret", "ConfigMap", CLAIM, "Service", "LimitRange", "ResourceQuota"), "v1"),
@@ -138,7 +138,7 @@ def confine_released(documents: list[Document], source: str, name: str, hosts: M
                 set_annotation(each, backup_policy.ENABLED, "false")
             elif kind == "Service" and "type" in each["spec"]:
                 _make_internal(each["spec"])
-            elif kind == "NetworkPolicy" and own_name in (ISOLATION_POLICY, _BUILD_POLICY):
+            elif kind == "NetworkPolicy" and own_name in (ISOLATION_POLICY, BUILD_POLICY):
                 raise BadRequest("it would replace the copy's own policy, so rename the service")
             elif kind == "NetworkPolicy" and "policyTypes" in each["spec"]:
                 _keep_ingress_rules(each["spec"], options)
@@ -176,7 +176,7 @@ def isolation_policy() -> Document:
     return policy
 
 
-def build_policy(documents: Iterable[Document], cluster_cidr: str) -> Document:
+def build_policy(documents: Iterable[Document], pod_ranges: Sequence[str]) -> Document:
     """Return the policy that lets a preview's builds download packages, as far as production's builds may."""
     specs = [
         each["spec"]
@@ -188,11 +188,11 @@ def build_policy(documents: Iterable[Document], cluster_cidr: str) -> Document:
         )
     ]
     outside = [
-        {"ipBlock": {"cidr": cidr, "except": [each for each in cluster_cidr.split(",") if (":" in each) == is_v6]}}
+        {"ipBlock": {"cidr": cidr, "except": [each for each in pod_ranges if (":" in each) == is_v6]}}
         for cidr, is_v6 in (("0.0.0.0/0", False), ("::/0", True))
     ]
     rules = [rule for each in specs for rule in each.get("egress", ())] if specs else [{"to": outside}]
-    return _egress_policy(_BUILD_POLICY, {"matchLabels": {BUILD_LABEL: "true"}}, rules)
+    return _egress_policy(BUILD_POLICY, {"matchLabels": {BUILD_LABEL: "true"}}, rules)
 
 
 def is_skipped(document: Document) -> bool:

@@ -29,6 +29,7 @@ from orchestr8.master.controllers.devices import device_taints, resource_claims,
 from orchestr8.master.controllers.loop import AdmitTransaction, run
 from orchestr8.master.controllers.network import (
     api_address,
+    build_policies,
     endpoint_mirroring,
     endpoints,
     ip_addresses,
@@ -156,6 +157,13 @@ def controllers(
         _controller("overlay-controller", overlay_mode, "Node", "ClusterSettings"),
         _controller("node-controller", node_lifecycle, "Node", "Pod", "ClusterSettings", detector=detector),
         _controller("isolation-controller", node_isolation, "NetworkPolicy", "Node", "Pod"),
+        _controller(
+            "build-policy-controller",
+            build_policies,
+            "NetworkPolicy",
+            "ClusterSettings",
+            cluster_cidr=settings.cluster_cidr,
+        ),
         _controller("reboot-controller", reboot, "Node"),
         _controller("extended-resource-controller", extended_resources, "Node"),
         _controller("deployment-controller", deployment, "Deployment", "ReplicaSet", "Pod", pause_seconds=0.02),

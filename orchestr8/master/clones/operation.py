@@ -41,6 +41,7 @@ from orchestr8.master.clones.volumes import check_volumes, copy_volumes, with_ea
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.storage.backups.plan import due_first_backups
 from orchestr8.master.volume_rules.matching import is_local
 from orchestr8.store.view import View
@@ -89,7 +90,8 @@ async def perform_clone(run: OperationRun) -> None:
     await _create_namespace(session, options, plan.hosts)
     await session.create(clone.isolation_policy())
     if session.parameters.preview is not None:
-        await session.create(clone.build_policy(documents, run.deps.cluster_cidr))
+        pod_ranges = (run.deps.cluster_cidr, cluster_settings(session.view).spec.network.pod_cidr_v6)
+        await session.create(clone.build_policy(documents, [each for each in pod_ranges if each]))
     if not run.state(_State).has_data:
         await copy_volumes(session, claims)
         await run.write(state=_State(has_data=True))

@@ -94,9 +94,10 @@ def test_policies_lose_their_egress_rules_except_for_the_builds_of_previews():
     rules = [{"to": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}]
     policy = obj("NetworkPolicy", spec={"podSelector": {}, "policyTypes": ["Ingress", "Egress"], "egress": rules})
     assert copied(policy)["spec"] == {"podSelector": {}, "policyTypes": ["Ingress"]}
-    assert build_policy([policy], "10.70.0.0/16")["spec"]["egress"] == rules
-    (rule,) = build_policy([], "10.70.0.0/16")["spec"]["egress"]
+    assert build_policy([policy], ["10.70.0.0/16"])["spec"]["egress"] == rules
+    (rule,) = build_policy([], ["10.70.0.0/16", "fd00:70::/48"])["spec"]["egress"]
     assert rule["to"][0] == {"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.70.0.0/16"]}}
+    assert rule["to"][1] == {"ipBlock": {"cidr": "::/0", "except": ["fd00:70::/48"]}}
 
 
 def test_bindings_name_only_the_accounts_of_the_copy():

@@ -73,7 +73,7 @@ _UNREVIEWED_CONTROLLERS = frozenset(
     {
         *("api-address-controller", "host-name-controller", "load-balancer-controller", "operation-controller"),
         *("isolation-controller", "overlay-controller", "reboot-controller", "volume-replication-controller"),
-        "application-controller",
+        *("application-controller", "build-policy-controller"),
     }
 )
 # The writes of their plans do not depend on each other, so a denied one does not hold up the rest.

@@ -76,7 +76,7 @@ def scarce_pod_ranges(view: View, cluster_cidr: str) -> Iterator[Problem]:
             hurts="new nodes",
             remedy="on each master in turn, set network.cluster_cidr in /etc/orchestr8/master.toml to a wider range "
             f"that your network does not use, such as {network.supernet(2)}, and run: systemctl restart "
-            "orchestr8-master; then recreate any previews, whose builds are only kept out of the old range",
+            "orchestr8-master",
             severity=FAILURE if used > total else WARNING,
         )
 
