@@ -75,7 +75,16 @@ def test_a_former_name_runs_the_same_command_but_is_not_listed(group, former, cu
 
 def test_cert_and_certificate_have_the_same_subcommands():
     assert subcommands("cert") == subcommands("certificate")
-    assert set(subcommands("certificate")) == {"approve", "deny", "status", "rotate-ca", "revoke", "ingress-ca", "dns"}
+    assert set(subcommands("certificate")) == {
+        "acme",
+        "approve",
+        "deny",
+        "status",
+        "rotate-ca",
+        "revoke",
+        "ingress-ca",
+        "dns",
+    }
 
 
 def test_rollout_undo_has_every_option_of_rollback_for_workloads():

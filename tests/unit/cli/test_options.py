@@ -15,7 +15,7 @@ FROM_KUBECTL = """
     describe diff drain edit events exec explain expose get label logs patch port-forward replace rollout run scale set
     taint top uncordon version wait
 """
-OWN_SUBCOMMANDS = "oidc explain dns ingress-ca revoke rotate-ca cancel follow"
+OWN_SUBCOMMANDS = "acme oidc explain dns ingress-ca revoke rotate-ca cancel follow"
 
 
 @pytest.mark.parametrize(
