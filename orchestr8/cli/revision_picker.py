@@ -54,11 +54,16 @@ def _format_health(row: Row) -> str:
     return "unknown" if seconds is None or row["isOlder"] else "never"
 
 
-def prompt_for_revision(item: ResourceRef, rows: list[Row]) -> int:
-    """Prompt for a revision. Fail without a terminal, so that a script does not assume that it rolled back."""
+def choose_revision(item: ResourceRef, rows: list[Row], *, asks: bool) -> int:
+    """Return the suggested revision, or prompt for one.
+
+    The prompt fails without a terminal, so that a script does not assume that it rolled back.
+    """
     offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
     if not offered:
         raise no_earlier_revision(item, [row["number"] for row in rows])
+    if not asks:
+        return int(offered[0])
     if not has_terminal():
         command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
         raise Failure("nothing was changed because no revision was specified", command, exit_code=2)

@@ -37,7 +37,7 @@ def list_backups(cluster: Cluster, name: str, output_format: str | None) -> None
     if output_format:
         output.show_object(found, output_format)
     elif not found["backups"]:
-        echo(f"No backups of database {name} found. They need a target: see `orchestr8 backup target`.", err=True)
+        echo(f"Database {name} has no backups yet. They begin soon after the cluster has a backup target.", err=True)
     else:
         output.TextTable(("id", "time", "size", "claim")).show(
             (each["id"], format_time(each["at"]), format_size(each["sizeBytes"]), each["claim"])

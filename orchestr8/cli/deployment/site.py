@@ -155,7 +155,7 @@ def site_summary(report: Document, host: str, namespace: str, *, is_new: bool) -
         lines += [
             "The certificate comes from a CA of the cluster. To trust it, save the CA and",
             "import the file into your browser, or pass it to curl with --cacert:",
-            f"  {ca_command(report, namespace)} > ca.crt",
+            f"  {ca_command(report, namespace)} > {host.removeprefix('*.')}.ca.crt",
         ]
     if is_new and (report["issuer"] != "acme" or report.get("dns01")):
         lines.append(f"Point {host} at {site_check.some_addresses(report)} in DNS or /etc/hosts.")

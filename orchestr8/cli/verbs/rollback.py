@@ -64,8 +64,8 @@ def rollback(
         return
     interactive = not with_data and point is None
     has_timeline = bool(app) and interactive and not to_revision and print_timeline(cluster, app)
-    if has_timeline and not (options["dry_run"] or revision_picker.has_terminal()):
-        hint = "choose a time with --at, or a release from `rollout history` with --to-revision"
+    if has_timeline and not (options["dry_run"] or options["yes"] or revision_picker.has_terminal()):
+        hint = "without a terminal, add --yes for the last healthy release, or choose with --at or --to-revision"
         raise Failure("nothing was changed because no time or revision was specified", hint, 2)
     options |= {"to_revision": to_revision or 0, "interactive": interactive, "with_data": with_data}
     try:

@@ -216,7 +216,7 @@ def undo_rollouts(
             check_no_release(cluster, item)
     project = project_among(cluster, items, to_revision)
     if project is not None and not with_data:
-        for each in roll_back_project(cluster, project, asks=interactive, dry_run=dry_run):
+        for each in roll_back_project(cluster, project, asks=interactive and not yes, dry_run=dry_run):
             if wait:
                 wait_rolled_out(cluster, each, each.namespace, wait_seconds)
         return
@@ -224,11 +224,13 @@ def undo_rollouts(
     if interactive and not to_revision:
         rows = revision_picker.fetch_revisions(cluster, items[0])
         revision_picker.print_revisions(rows)
+        if dry_run and all(row["isCurrent"] for row in rows):
+            return
+        to_revision = revision_picker.choose_revision(items[0], rows, asks=not (yes or dry_run))
+        _print_diff(cluster, items[0], to_revision)
         if dry_run:
             return
-        to_revision = revision_picker.prompt_for_revision(items[0], rows)
-        _print_diff(cluster, items[0], to_revision)
-        if not with_data:
+        if not (with_data or yes):
             confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True)
     restarted: list[ResourceRef] = []
     for item in items:

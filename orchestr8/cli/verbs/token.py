@@ -70,6 +70,7 @@ def create(
     click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{options}")
     where = "the new host" if uses == 1 else f"up to {uses} new hosts"
     echo(f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True)
+    echo("If orchestr8 is not installed there, copy the binary first and run it as ./orchestr8.", err=True)
 
 
 def create_token(

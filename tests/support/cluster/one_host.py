@@ -59,8 +59,8 @@ class Shell:
             (self.directory / name).write_text(text)
 
     def trust_as_printed(self, printed: str) -> str:
-        (command,) = re.findall(r"orchestr8 certificate .*> ca.crt", printed)
-        return self(f"cd /tmp; {command}; cat ca.crt")
+        (command,) = re.findall(r"orchestr8 certificate .*> \S+\.ca\.crt", printed)
+        return self(f"cd /tmp; {command}; cat {command.split()[-1]}")
 
     def wait_for_old_pods(self, namespace: str) -> None:
         pods = f"orchestr8 get pods -n {namespace} -o json"

@@ -59,3 +59,14 @@ async def test_rollout_undo_can_wait_for_the_rollout(tmp_path):
         await with_revisions(two.ours, "Deployment", "web:1", "web:2")
         result = await two.cli("rollout", "undo", "deploy/web", "--wait", "--timeout=0")  # no controller is running
         assert result.exit_code == 7 and "rolled back to revision 1" in result.stdout
+
+
+async def test_yes_takes_the_revision_that_a_dry_run_shows(tmp_path):
+    async with both(tmp_path) as two:
+        await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
+        before = left_by(two.ours)
+        dry_run = await two.cli("rollback", "deploy/web", "--dry-run", "--yes")
+        assert "-  - image: web:3\n+  - image: web:2" in dry_run.stdout and left_by(two.ours) == before
+        assert (await two.cli("rollback", "deploy/web", "--yes")).exit_code == 0
+        (container,) = left_by(two.ours)["Deployment", "default", "web"]["spec"]["template"]["spec"]["containers"]
+        assert container["image"] == "web:2"
