@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import trio
+from msgspec.structs import asdict
 
 from orchestr8 import limits
 from orchestr8.backup.manager import BackupManager
@@ -208,7 +209,7 @@ async def serve_master(
             store, lambda: report.with_disk_age(store.status(), context.written_at, context.clock.now())
         )
         certificate_service = CertificateService(
-            trust, masters, store, context.clock, context.names, tokens, recovery_key
+            trust, masters, store, context.clock, context.names, tokens, recovery_key, asdict(settings.network)
         )
         clocks = ClockChecks(me, context.clock, nodes.workers.ask_masters)
         rpc_service.include(nodes.service)
@@ -375,7 +376,7 @@ def _api_deps(
         failover,
         reboots,
         context.check_program,
-        settings.network.cluster_cidr,
+        asdict(settings.network),
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

@@ -4,7 +4,7 @@
     node.join   {token_id, secret, name, role, csr_pem, ...}   -> {certificate_pem, ca_pem, masters}
     pki.renew   {certificate_pem, csr_pem}                     -> {certificate_pem, ca_pem}
 
-A joining master also sends ``address`` and ``held``, and receives ``ca_key_pem``, ``members`` and, if it exists yet,
+A joining master also sends ``address`` and ``held``, and receives ``ca_key_pem``, ``members``, ``network`` and any
 ``recovery_key``. An unknown master is first added as a learner, so that the other masters know its address.
 
 One transaction on the replicated state both consumes a use of the token and checks that no node of that name exists.
@@ -90,6 +90,7 @@ class CertificateService:
         names: NameGenerator,
         bootstrap: BootstrapTokens | None = None,
         recovery_key: Callable[[], str] = lambda: "",
+        network: dict[str, str] | None = None,
     ) -> None:
         self._trust = trust
         self._roster = roster
@@ -98,6 +99,7 @@ class CertificateService:
         self._names = names
         self._bootstrap = bootstrap
         self._recovery_key = recovery_key
+        self._network = network or {}
         self._attempts = JoinAttempts()
         self._log = get_logger()
 
@@ -129,7 +131,7 @@ class CertificateService:
         response = JoinResponse(certificate_pem, own.bundle_pem, tuple(members.values()))
         if request.role == "master":
             response.ca_key_pem, response.members = issuer.key_pem, dict(members)
-            response.recovery_key = self._recovery_key()
+            response.recovery_key, response.network = self._recovery_key(), self._network
         return response
 
     async def renew(self, peer: RpcPeer, request: RenewRequest) -> SignedCertificate:

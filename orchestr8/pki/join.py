@@ -55,6 +55,7 @@ class JoinResult:
     members: dict[str, str]
     authority: ca.Authority | None = field(default=None, repr=False)
     recovery_key: str = field(default="", repr=False)
+    network: dict[str, str] = field(default_factory=dict)  # that section of the master's settings
 
 
 class JoinRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -83,6 +84,7 @@ class JoinResponse(msgspec.Struct, omit_defaults=True):
     ca_key_pem: bytes | None = None
     members: dict[str, str] = {}
     recovery_key: str | None = None
+    network: dict[str, str] = {}
 
 
 PKI_CA = RpcCall[None, CaResponse]("pki.ca", PUBLIC)
@@ -151,7 +153,9 @@ async def _join(
     response = await _call_any(addresses, network, NODE_JOIN, params)
     identity = TlsIdentity(response.ca_pem, _check_certificate_key(response.certificate_pem, key), ca.key_to_pem(key))
     authority = ca.load(response.ca_pem, response.ca_key_pem) if response.ca_key_pem is not None else None
-    return JoinResult(identity, response.masters, response.members, authority, response.recovery_key or "")
+    return JoinResult(
+        identity, response.masters, response.members, authority, response.recovery_key or "", response.network
+    )
 
 
 async def _call_any(

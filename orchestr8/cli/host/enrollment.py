@@ -73,6 +73,7 @@ def settings_toml(
 
     Without ``own_address``, the worker follows the host's address when it changes.
     """
+    from orchestr8.config import NetworkSection
     from orchestr8.util.settings_sources import WRITTEN_BY_JOIN, WRITTEN_BY_JOIN_WITH_ADDRESS
 
     head = WRITTEN_BY_JOIN if own_address is None else WRITTEN_BY_JOIN_WITH_ADDRESS
@@ -86,6 +87,10 @@ def settings_toml(
     if data_dir is not None:
         lines.append(f"data_dir = {json.dumps(str(data_dir))}")
     if role == "master":
+        # Defaults would override a later edit of master.toml, and a newer version's keys would be rejected.
+        custom = {key: value for key, value in joined.network.items() if value != getattr(NetworkSection(), key, value)}
+        if custom:
+            lines += ["", "[network]", *(f"{key} = {json.dumps(value)}" for key, value in custom.items())]
         lines += ["", "[members]"]
         lines += [f"{json.dumps(member)} = {json.dumps(address)}" for member, address in joined.members.items()]
     return "\n".join(lines) + "\n"

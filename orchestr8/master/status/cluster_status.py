@@ -33,9 +33,10 @@ from orchestr8.master.state.protocols import AskMasters
 from orchestr8.master.status import report as status
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
+from orchestr8.master.status.problems.address_ranges import differing_ranges, pod_range_problems
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
-from orchestr8.master.status.problems.nodes import scarce_pod_ranges, stalled_nodes
+from orchestr8.master.status.problems.nodes import stalled_nodes
 from orchestr8.master.status.problems.sources import CheckProgram, missing_programs
 from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.status.reboot_check import RebootCheck
@@ -68,6 +69,7 @@ class ClockAnswer(msgspec.Struct, frozen=True):
 class OwnProblems(msgspec.Struct, frozen=True):
     master: str
     problems: tuple[Problem, ...]
+    network: dict[str, str] = {}  # that section of its settings
 
 
 MASTER_CLOCK = RpcCall[None, ClockAnswer]("master.clock", MASTERS)
@@ -169,7 +171,7 @@ class ClusterStatus:
         failover: FailoverChecks,
         reboot: RebootCheck,
         check_program: CheckProgram,
-        cluster_cidr: str,
+        network: dict[str, str],
     ) -> None:
         self._store = store
         self._masters = masters
@@ -186,11 +188,11 @@ class ClusterStatus:
         self._failover = failover
         self._reboot = reboot
         self._check_program = check_program
-        self._cluster_cidr = cluster_cidr
+        self._network = network
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
-        self._peer_problems: dict[str, tuple[Problem, ...]] = {}
+        self._peer_problems: dict[str, OwnProblems] = {}
         self._first_seen: dict[str, dt.datetime] = {}
         self._measuring = trio.Lock()
         self._measured: _Measured | None = None
@@ -258,11 +260,11 @@ class ClusterStatus:
 
     async def _fetch_peer_problems(self) -> None:
         for own in await self._nodes.workers.ask_masters(MASTER_PROBLEMS, None):
-            self._peer_problems[own.master] = own.problems
+            self._peer_problems[own.master] = own
 
     async def _handle_problems(self, _peer: RpcPeer, _params: None) -> OwnProblems:
         problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
-        return OwnProblems(self._store.node_id, (*problems, *await self._host_problems()))
+        return OwnProblems(self._store.node_id, (*problems, *await self._host_problems()), self._network)
 
     async def _host_problems(self) -> list[Problem]:
         missing = missing_programs(self._store.view(), self._store.node_id, self._check_program)
@@ -279,15 +281,17 @@ class ClusterStatus:
 
     def _compute(self, measured: _Measured) -> RecentStatus:
         now, view, raft = self._clock.now(), self._store.view(), self._masters.status()
+        peers = [self._peer_problems[name] for name in sorted(raft.connected) if name in self._peer_problems]
         known = [
             *self._clock_problems,
             *measured.problems,
             *self._stalled_nodes(now),
-            *scarce_pod_ranges(view, self._cluster_cidr),
+            *pod_range_problems(view, self._network["cluster_cidr"]),
+            *differing_ranges({peer.master: peer.network for peer in peers} | {raft.node_id: self._network}),
             *self._failover.problems(view),
             *self._trash.problems(view),
             *self._backup_problems(now),
-            *(each for name in sorted(raft.connected) for each in self._peer_problems.get(name, ())),
+            *(each for peer in peers for each in peer.problems),
             *certificate_problems(view, self._keeper.hosts(), self._keeper.trust.authorities, now),
         ]
         if trio.current_time() >= self._forget_at:  # a problem seen long ago may have been resolved in the meantime

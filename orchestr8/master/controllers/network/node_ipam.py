@@ -17,11 +17,15 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import NAME, ClusterSettings
+from orchestr8.api.network.reservations import API_SERVICE, host_reservations
+from orchestr8.api.network.service import EndpointSlice
+from orchestr8.api.validation import syntax
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
+from orchestr8.util.addresses import parse_network
 
 NODE_PREFIX = 24
 NODE_PREFIX_V6 = 64
@@ -35,12 +39,18 @@ def decide(view: View, key: Key, now: Moment, cluster_cidr: str) -> Plan:
     taken = {cidr for node in nodes for cidr in node.spec.pod_ranges}
     cidr_v6 = cluster_settings.cluster_settings(view).spec.network.pod_cidr_v6
     used = stored_settings.status.pod_ranges if stored_settings is not None else ()
-    free = _unused_first(IPv4Network(cluster_cidr), NODE_PREFIX, used)
+    hosts = host_subnets(view)
+    free = (each for each in _unused_first(IPv4Network(cluster_cidr), NODE_PREFIX, used) if each not in hosts)
+    is_mistyped = 0 < len(nodes_outside(nodes, cluster_cidr)) == sum(bool(node.spec.pod_ranges) for node in nodes)
     free_v6 = _unused_first(IPv6Network(cidr_v6), NODE_PREFIX_V6, used) if cidr_v6 else None
     writes: list[Write] = []
     events: list[PlannedEvent] = []
     for node in sorted(nodes, key=_age):
         ranges = node.spec.pod_ranges
+        if not ranges and is_mistyped:
+            message = f"cluster_cidr is {cluster_cidr}, which does not contain the other nodes' subnets: correct it"
+            events.append(PlannedEvent(node, "Warning", "CIDRNotAvailable", message))
+            continue
         if not ranges:
             if (cidr := next((each for each in free if each not in taken), None)) is None:
                 message = (
@@ -79,6 +89,24 @@ def affected(change: Change, view: View) -> Iterator[Key]:
 
 def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
+
+
+def host_subnets(view: View) -> set[str]:
+    """Return the IPv4 subnets that contain a host. A route to pods in one of them would disconnect that host."""
+    settings = cluster_settings.cluster_settings(view)
+    hosts = host_reservations(settings, view.list(Node), view.get(EndpointSlice, *API_SERVICE))
+    addresses = (each for each in hosts.nodes | hosts.masters if ":" not in each and not syntax.address(each))
+    return {str(parse_network(f"{each}/{NODE_PREFIX}", strict=False)) for each in addresses}
+
+
+def nodes_outside(nodes: Iterable[Node], cluster_cidr: str) -> list[Node]:
+    """Return the nodes that have subnets, but none in ``cluster_cidr``."""
+    network = parse_network(cluster_cidr)
+
+    def is_inside(subnet: str) -> bool:
+        return not syntax.network(subnet) and network.overlaps(parse_network(subnet, strict=False))
+
+    return [node for node in nodes if node.spec.pod_ranges and not any(map(is_inside, node.spec.pod_ranges))]
 
 
 def _unused_first(cidr: IPv4Network | IPv6Network, prefix: int, used: tuple[str, ...]) -> Iterator[str]:

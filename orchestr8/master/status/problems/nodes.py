@@ -16,7 +16,6 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.network.node_ipam import NODE_PREFIX
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HeartbeatTimes
 from orchestr8.master.controllers.node.leases import with_leases
 from orchestr8.master.state import cluster_settings
@@ -25,10 +24,8 @@ from orchestr8.master.status.problems.pod_remedies import driver_remedy
 from orchestr8.master.status.problems.sites import site_problems
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
 from orchestr8.store.view import View
-from orchestr8.util.addresses import parse_network
 
 _LOW_LIMIT_CAUSE = "too low for a node's pods"  # identifies LowLimit on a line that has no reason of its own
-_RANGES_WARNING_FRACTION = 0.8
 _HARMLESS = ("LowLimit",)  # a node reports its most severe reason; this one alone does not stop pods
 
 
@@ -63,22 +60,6 @@ def stalled_nodes(view: View, heartbeats: HeartbeatTimes, now: Moment) -> Iterat
                 hosts=(name,),
                 since=now.wall - dt.timedelta(seconds=detector.silent_seconds(name, now)),
             )
-
-
-def scarce_pod_ranges(view: View, cluster_cidr: str) -> Iterator[Problem]:
-    """Warn before the pod CIDR has no subnet left for a new node. Nodes keep their subnets in a wider range."""
-    network, used = parse_network(cluster_cidr), view.count("Node")
-    total = 2 ** (NODE_PREFIX - network.prefixlen)
-    if used >= _RANGES_WARNING_FRACTION * total:
-        yield Problem(
-            reason="PodRangesScarce",
-            cause=f"the pod range {network} has subnets for {total} nodes, and the cluster has {used}",
-            hurts="new nodes",
-            remedy="on each master in turn, set network.cluster_cidr in /etc/orchestr8/master.toml to a wider range "
-            f"that your network does not use, such as {network.supernet(2)}, and run: systemctl restart "
-            "orchestr8-master",
-            severity=FAILURE if used > total else WARNING,
-        )
 
 
 def _not_ready(node: Node) -> Problem:

@@ -21,7 +21,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.nodes import assignments, public_objects
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.master.nodes.heartbeats import Heartbeats, heartbeat_interval
-from orchestr8.master.status.problems.nodes import scarce_pod_ranges
+from orchestr8.master.status.problems.address_ranges import pod_range_problems
 from orchestr8.problems import FAILURE, WARNING
 from orchestr8.rpc.methods.nodes import NODE_ASSIGNMENTS, AssignmentsParams
 from orchestr8.rpc.packs import unpack
@@ -216,7 +216,7 @@ def test_restarted_master_gives_a_large_cluster_time_to_reconnect():
 def test_status_names_a_wider_pod_range_before_the_default_runs_out(nodes, severities):
     store = FakeStore()
     store.put(*(node(f"w{number}") for number in range(nodes)))
-    problems = list(scarce_pod_ranges(store.view(), "10.70.0.0/16"))
+    problems = list(pod_range_problems(store.view(), "10.70.0.0/16"))
     assert [each.severity for each in problems] == severities
     assert all("network.cluster_cidr" in each.remedy and "10.68.0.0/14" in each.remedy for each in problems)
 

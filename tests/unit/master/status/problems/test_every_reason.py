@@ -48,7 +48,8 @@ NO_COMMAND = {
         DNSChallengeFailed ChallengeRecordNotRemoved ImageNotBackedUp ArchiveDelayed""",
     "the fix depends on an error or setting of the host, which the cause quotes": """
         ContainerCreating FailedCreatePodSandBox ImageInspectError NetworkUnavailable NetworkNotPrepared
-        AddressesOverlap PodRangesScarce EncryptionImpossible ProxyCannotSignal MastersDisagree BackupsOff""",
+        AddressesOverlap PodRangesScarce EncryptionImpossible ProxyCannotSignal MastersDisagree BackupsOff
+        PodRangeUnsuitable AddressRangesDiffer""",
     "a third-party driver is missing or failing, and the cause quotes its error": """
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
