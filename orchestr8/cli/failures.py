@@ -49,7 +49,7 @@ _EXIT_CODES_AND_HINTS: dict[str, tuple[int, str]] = {
     errors.AlreadyExists.code: (4, "update the existing object with `orchestr8 apply -f FILE`, or choose another name"),
     errors.Conflict.code: (4, ""),
     errors.Expired.code: (4, "try again"),
-    errors.Unauthenticated.code: (DENIED, "get a new kubeconfig with `orchestr8 kubeconfig` on a master"),
+    errors.Unauthenticated.code: (DENIED, "get a new kubeconfig or token: see `orchestr8 kubeconfig --help`"),
     errors.Forbidden.code: (DENIED, "ask an administrator for permission, or use another --context"),
     errors.Unavailable.code: (UNREACHABLE, "check which masters are up with `orchestr8 status`"),
     errors.OlderMasters.code: (UNREACHABLE, ""),

@@ -208,7 +208,9 @@ class ReplicatedStore:
                 await self._wait_until_applied(index, limit)
                 return replica.state.revision
         except trio.TooSlowError:
-            raise self._no_leader_error("this master's data may be stale: to read it anyway, add --stale") from None
+            raise self._no_leader_error(
+                "this master's data may be stale: to read it anyway, use `get --stale`"
+            ) from None
 
     @asynccontextmanager
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[StoreWatch]:

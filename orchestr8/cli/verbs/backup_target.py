@@ -64,7 +64,9 @@ def set_(cluster: Cluster, address: str, secret: str) -> None:
     echo(f"backup target set to {address}")
     if done["copiedTo"]:
         echo(
-            f'The Secret "{secret}" was copied to kube-system/{done["copiedTo"]}. Repeat this command to update it.',
+            f'The Secret "{secret}" was copied to kube-system/{done["copiedTo"]}. Repeat this command to update it.\n'
+            f"warning: the editors of {cluster.namespace} can read these keys, even after you delete the Secret. "
+            "To keep them from deleting backups, use new keys in a Secret in kube-system.",
             err=True,
         )
     echo(

@@ -143,7 +143,7 @@ def _show(response: dict[str, Any]) -> None:
     echo(
         "Pods: "
         + (", ".join(f"{count} {phase}" for phase, count in pods.items()) or "none")
-        + (f"; {format_count(pods_with_problems, 'pod')} with a problem, see below" if pods_with_problems else "")
+        + (f"; {format_count(pods_with_problems, 'pod')} affected by the problems below" if pods_with_problems else "")
     )
     if nodes and (network := response.get("network")):
         echo(f"Network: {network['line']}")
