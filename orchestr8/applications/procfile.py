@@ -8,24 +8,31 @@ from orchestr8.errors import BadRequest
 
 PROCFILE_LABEL = "LABEL orchestr8.io/procfile=true"  # other Dockerfiles may lie beside a Procfile for development
 _PROCESSES_MAX = 20
+_NOT_AN_OPERATOR = re.compile(r"""\\.|"(?:\\.|[^"\\])*+"?|'[^']*+'?|[<>]&""")
+_VALUE_PART = r"""\\.|\$[({][^(){}'"\\]*+[)}]|[^\s'"\\`({]"""
+_ASSIGNMENTS = re.compile(rf"""(?:\w+=(?:{_VALUE_PART}|'[^']*'|"(?:{_VALUE_PART}|\s)*")*\s+)*""")
+_NOT_A_PROGRAM = re.compile(r"\(|\w+=|(?:exec|eval|command|[.!])\s")
 
 
 def read_procfile(text: str) -> dict[str, str]:
     """Return the command of each process. Raises BadRequest."""
     commands: dict[str, str] = {}
-    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if line and not line.startswith("#"):
-            match = re.fullmatch(r"([\w-]+)\s*:\s*(\S.*)", line)
-            if match is None or match[1].lower() in commands or len(commands) == _PROCESSES_MAX:
+            match = re.fullmatch(r"([A-Za-z0-9_-]+)\s*:\s*+([^\0]+)", line)
+            # Names that differ only in case or punctuation would share a worker.
+            name = re.sub("[_-]+", "-", match[1].lower()).strip("-") if match else ""
+            if not (match and name) or name in commands or len(commands) == _PROCESSES_MAX:
                 raise BadRequest(
-                    f"Procfile:{number}: write `NAME: COMMAND`, for up to {_PROCESSES_MAX} different names"
+                    f"Procfile:{number}: write `NAME: COMMAND`, for up to {_PROCESSES_MAX} different ASCII names"
                 )
-            commands[match[1].lower()] = match[2]
+            commands[name] = match[2]
     return commands
 
 
 def shell_script(command: str) -> str:
     """A single program replaces the shell, which would not pass on SIGTERM."""
-    if re.search(r"[;&|]|^exec ", re.sub(r""""[^"]*"|'[^']*'""", "", command)):
+    program = _ASSIGNMENTS.sub("", command, count=1)
+    if _NOT_A_PROGRAM.match(program) or re.search("[;&|]", _NOT_AN_OPERATOR.sub("", command)):
         return command
-    return f"exec env {command}" if re.match(r"\w+=", command) else f"exec {command}"
+    return f"{command.removesuffix(program)}exec {program}"

@@ -44,6 +44,8 @@ INSPECTED = (
 DOCKERIGNORE = (
     ".git\n**/.env\n**/.env.*\n.venv\nvenv\n**/__pycache__\n**/node_modules\n*.sqlite3\nDockerfile\n.dockerignore\n"
 )
+# The digits in a name such as venv311, pypy3.10 or lts/-1 are not a version of the image.
+_VERSION = re.compile(r"(?<![\w.-])(?:v|c?python-?)?([0-9]{1,4}(?:\.[0-9]{1,4}){0,2})")
 _NO_COMMAND = "its start command is unknown, so add a Procfile with the line `web: COMMAND`, listening on $PORT"
 
 
@@ -102,7 +104,7 @@ def _python_server(files: _Files) -> str:
 def _node_lines(files: _Files, web: str) -> Iterator[str]:
     try:
         package = msgspec.json.decode(files["package.json"], type=_Package)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, RecursionError) as error:
         raise BadRequest(f"package.json: {error}") from error
     lock, build = next(filter(files.__contains__, _NODE_INSTALLS)), package.scripts.get("build", "")
     stated = [files.get(".nvmrc"), files.get(".node-version"), package.engines.get("node")]
@@ -123,13 +125,13 @@ def _node_lines(files: _Files, web: str) -> Iterator[str]:
 
 def _base_image(name: str, default: str, files: _Files, stated: list[str | None]) -> str:
     """A range gives its lower bound, unless it is open and includes the default."""
-    pinned = re.findall(rf"(?m)^{re.escape(name)}\w* (.*)", files.get(".tool-versions", ""))
-    text = re.sub("#.*", "", next(filter(None, (*pinned, *stated)), "")).strip()
+    pinned = re.findall(rf"(?m)^{re.escape(name)}\w*[ \t](.*)", files.get(".tool-versions", ""))
+    text = next(filter(None, (re.sub("#.*", "", each or "").strip() for each in (*pinned, *stated))), "")
     if text in ("", "*", "node", "lts/*"):
         return f"{name}:{default}-slim"
-    if not (found := re.search(r"[0-9]{1,4}(\.[0-9]{1,4}){0,2}", re.sub(r"(<=?|!=) *[\d.*]+", "", text))):
+    if not (found := _VERSION.search(re.sub(r"(<=?|!=) *[\d.*]+", "", text))):
         raise BadRequest(f"the {name} version {text[:40]!r} is unclear, so write a number in .{name}-version")
-    parts = found[0].split(".")[: default.count(".") + 1 if re.search("[>^~]", text) else None]
+    parts = found[1].split(".")[: default.count(".") + 1 if re.search("[>^~]", text) else None]
     is_open = text.startswith(">") and "<" not in text and [*map(int, parts)] < [*map(int, default.split("."))]
     return f"{name}:{default if is_open else '.'.join(parts)}-slim"
 

@@ -60,6 +60,8 @@ def with_procfile(request: ReleaseRequest, directory: Path, running: Iterable[Wo
 
 
 def _read_if_text(path: Path) -> str:
+    if path.name == "Procfile":  # ignoring it would give the Dockerfile another command
+        return read_text(path)
     with path.open("rb") as file, suppress(ValueError):
         return text_files.decode(file.read(_INSPECTED_BYTES))
     return ""

@@ -26,9 +26,13 @@ NODE = {"package.json": "{}", "server.js": ""}
         (PYTHON | {"pyproject.toml": 'requires-python = "<3.12,>=3.10.2"'}, "python:3.10-slim"),
         (PYTHON | {"poetry.lock": ""}, "RUN poetry install"),
         (PYTHON | {"requirements.txt": "-r base.txt"}, ". .\nRUN pip install -r"),
-        (PYTHON | {"Procfile": 'web: A=1 run "$PORT"'}, r'CMD ["sh", "-c", "exec env A=1 run \"$PORT\""]'),
+        (PYTHON | {"Procfile": 'web: A=1 run "$PORT"'}, r'CMD ["sh", "-c", "A=1 exec run \"$PORT\""]'),
         (NODE | {"package.json": '{"engines": {"node": "^20.9.0"}}'}, "node:20-slim"),
         (NODE | {".tool-versions": "ruby 3\nnodejs 22.1.0"}, "node:22.1.0-slim"),
+        (NODE | {".tool-versions": "nodejs\t22.1.0"}, "node:22.1.0-slim"),
+        (NODE | {".nvmrc": "\n", ".node-version": "v20"}, "node:20-slim"),
+        (PYTHON | {"runtime.txt": "python-3.11.4"}, "python:3.11.4-slim"),
+        (NODE | {"Procfile": "web: say a\u2028b: c"}, r"exec say a\u2028b: c"),
         (NODE | {"pnpm-lock.yaml": ""}, "pnpm install --frozen-lockfile"),
         ({"package.json": '{"scripts": {"start": "vite", "build": "tsc && vite build"}}'}, "/app/dist /site"),
     ],
@@ -44,6 +48,10 @@ def test_the_dockerfile_follows_the_project(files, expected):
         ({"app.py": "", "index.html": ""}, "no requirements.txt"),
         ({"requirements.txt": ""}, "add a Procfile"),
         ({"package.json": "[]"}, "package.json"),
+        ({"package.json": '{"a":' + "[" * 100_000}, "package.json"),
+        (PYTHON | {".python-version": "venv311"}, "'venv311' is unclear"),
+        (NODE | {".nvmrc": "lts/-1"}, "'lts/-1' is unclear"),
+        *((NODE | {"Procfile": f"a-b: a\n{line}"}, "Procfile:2") for line in ("a_b: b", "-: b", "ä: b", "b: \0")),
         (NODE | {".nvmrc": "lts/iron"}, "lts/iron"),
         (NODE | {"Procfile": "web: a\nweb: b"}, "Procfile:2"),
     ],
@@ -77,3 +85,10 @@ def test_a_procfile_applies_only_to_a_dockerfile_with_the_label(tmp_path):
     assert changed.release_command == "migrate"
     assert changed.application.env == {"PROCFILE_MAIL_OUT": "exec send"}
     assert [(each.name, each.replicas) for each in changed.application.edit.workers] == [("shop-mail-out", 3)]
+
+
+def test_a_procfile_in_another_encoding_is_not_ignored(tmp_path):
+    for name, text in (NODE | {"Procfile": "web: serve café"}).items():
+        (tmp_path / name).write_text(text, encoding="latin-1")
+    with pytest.raises(Failure, match="Procfile: line 1 is not valid UTF-8"):
+        ensure_dockerfile(tmp_path, is_confirmed=True, dry_run=False)
