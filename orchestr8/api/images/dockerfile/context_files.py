@@ -54,7 +54,7 @@ class ContextFiles:
             return [source]
         paths = [""]
         for part in source.split("/"):
-            pattern = IgnoreRules(re.sub(r"\*+", "*", f"/{part}"), "the source in")
+            pattern = IgnoreRules(re.sub(r"\*+", "*", f"/{part}"))
             children = ((path, name) for path in paths for name in self.below(self.resolve(path)) if "/" not in name)
             paths = [posixpath.join(path, name) for path, name in children if pattern.excludes(name)]
         return paths

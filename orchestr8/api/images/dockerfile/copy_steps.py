@@ -180,12 +180,12 @@ class _CopyRewrite:
 
     def _select(self, context: ContextFiles, source: str) -> Iterator[tuple[str, str]]:
         """Yield the path below the destination and the name in the context of each selected entry."""
-        excluded, included = IgnoreRules("\n".join(self._excludes), "--exclude"), None
+        excluded, included = IgnoreRules("\n".join(self._excludes)), None
         if self._keeps_parents:
             if "*" not in source:
                 context.find(normalize_source(source))
             source, pattern = source.split("/./", 1) if "/./" in source else ("", source)
-            included = IgnoreRules(f"/{normalize_source(pattern) or '**'}", "the source in")
+            included = IgnoreRules(f"/{normalize_source(pattern) or '**'}")
         for path in context.find(normalize_source(source)):
             if (root := context.resolve(path)) is None:
                 continue

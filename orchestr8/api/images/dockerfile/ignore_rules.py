@@ -26,12 +26,12 @@ _Token = str | re.Pattern[str] | _Wildcard
 
 
 class IgnoreRules:
-    """The patterns of one ignore file. Raises BadRequest for an invalid pattern."""
+    """The patterns of one ignore file. An invalid pattern raises BadRequest, or ValueError if it is not from a file."""
 
     def __init__(self, text: str = "", file_name: str = "") -> None:
         self._rules: list[tuple[list[_Token], bool]] = []
         self._exception_prefixes: list[str] = []
-        for number, line in enumerate(text.splitlines(), start=1):
+        for number, line in enumerate(text.split("\n"), start=1):
             if line.startswith("#") or not (line := line.strip()):
                 continue
             is_exception = line.startswith("!")
@@ -39,7 +39,10 @@ class IgnoreRules:
             try:
                 self._rules.append((list(map(_parse_token, _TOKEN.finditer(pattern))), is_exception))
             except re.error as error:
-                raise BadRequest(f"{file_name} line {number}: {line!r} is not a valid pattern: {error.msg}") from error
+                problem = f"{line!r} is not a valid pattern: {error.msg}"
+                raise (
+                    BadRequest(f"{file_name} line {number}: {problem}") if file_name else ValueError(problem)
+                ) from error
             if is_exception:
                 self._exception_prefixes.append(re.split(r"[*?\[\\]", pattern)[0])
 
@@ -95,5 +98,6 @@ def _parse_token(found: re.Match[str]) -> _Token:
     if token in ("[", "\\"):
         raise re.error(f"it has an incomplete {token}")
     if token.startswith("["):
-        return re.compile(token)  # a class of single characters
+        # Python warns about characters that it reserves for set operations, as in Docker's [[] for a bracket.
+        return re.compile("[" + re.sub(r"(\\.)|[\[&|~]|(?<=.-)-", lambda each: each[1] or f"\\{each[0]}", token[1:]))
     return _Wildcard(token) if token in ("*", "?") else token[-1]

@@ -77,13 +77,15 @@ class DockerfileInterpreter:
         self.state = target.state
 
     @contextlib.contextmanager
-    def _explained(self, instruction: Instruction) -> Iterator[None]:
+    def _explained(self, instruction: Instruction, *, can_skip: bool = True) -> Iterator[None]:
         try:
             if instruction.keyword not in _NOT_EXPANDED and _MODIFIER.search(instruction.text):
                 self.plan.rewrites.append(f"this variable modifier (Dockerfile line {instruction.line})")
             yield
         except UnsupportedSyntax as error:
             self.refusals.append(instruction.error(f"{error}, or {LOCAL_DOCKER_HINT}"))
+            if not can_skip:
+                raise self.refusals[-1] from error
         except InvalidImageName as error:
             raise instruction.error(
                 error.message.replace("Failed to apply default image tag", "invalid image")
@@ -106,8 +108,9 @@ class DockerfileInterpreter:
         if index in self._finished:
             return self._finished[index]
         start, *instructions = self._source.stages[index]
-        with self._explained(start):
+        with self._explained(start, can_skip=False):
             writer = self._start_stage(index, start)
+        with self._explained(start):
             self._check_platform(writer)
         triggers, writer.state.triggers = writer.state.triggers, []
         inherited = (

@@ -96,6 +96,8 @@ class BuildPlan:
     def add_step(self, stage: PlanStage, text: str, origin: Instruction) -> None:
         if f"${{{_NEWLINE}}}" in text:
             stage.steps.append(PlanStep(f"ARG {_NEWLINE}", origin))
+        if text.rstrip().endswith("\\"):
+            raise UnsupportedSyntax("Podman would join the next line to this one: remove the last backslash")
         size = len(text.encode())
         self._text_bytes += size
         if size > _LINE_BYTES or self._text_bytes > _PLAN_BYTES:
@@ -120,7 +122,7 @@ class BuildPlan:
 
     def add_file(self, name: str, content: str, mode: int) -> str:
         """Add a file in a directory of its own, and return that directory."""
-        if "/" in name or name in ("", ".", ".."):
+        if "/" in name or "\0" in name or name in ("", ".", ".."):
             raise ValueError(f"{name} is not a valid name for a here-document: use a word such as EOF")
         directory = short_digest(name, content, mode)
         self.files[directory] = GeneratedFile(is_directory=True)

@@ -120,8 +120,8 @@ def _set_health_check(writer: StageWriter) -> None:
         raise ValueError("write HEALTHCHECK [OPTIONS] CMD COMMAND, or HEALTHCHECK NONE")
     if text.endswith("\\"):
         raise UnsupportedSyntax("Podman would join the next line to this one: write the command as a JSON array")
-    if not (retries := instruction.option("retries") or "0").isdecimal():
-        raise ValueError("--retries must be a whole number")
+    if not re.fullmatch("[0-9]{1,10}", retries := instruction.option("retries") or "0"):
+        raise ValueError("--retries must be a whole number of at most 10 digits")
     nanos = {name: _parse_nanos(name, instruction.option(name) or "0") for name in _DURATIONS}
     test = ("CMD", *command) if (command := json_list(text)) else ("CMD-SHELL", text)
     fields = {name.replace("-", "_"): value for name, value in nanos.items()}

@@ -121,6 +121,10 @@ def test_another_frontend_is_refused() -> None:
         ("RUN <<END\na", "add a line with only END"),
         ("RUN --mount=type=secret,id=a,required b", "--build-secret id=a,src=FILE"),
         ("COPY --from=1 a b", "must be defined before"),
+        ("COPY a[ /", "not a valid pattern"),
+        ("ONBUILD RUN a\\\\", "remove the last backslash"),
+        ("COPY <<a\0 /\na\0", "not a valid name"),
+        (f"HEALTHCHECK --retries={2**64} CMD a", "--retries must be"),
         ("FROM", "write FROM IMAGE"),
         ("FROM a:$UNSET", "not a valid tag"),
         (f"ENV A={'${A:-' * 2000}", "nested too deeply"),
@@ -177,3 +181,10 @@ def test_expanded_text_is_bounded() -> None:
     doubling = "ARG A=12345678\n" + "ARG A=$A$A\n" * 13
     with pytest.raises(BadRequest, match="expands to more than 4 MiB"):
         Dockerfile(doubling + "ARG B=x$A\n" * 100 + "FROM scratch\n", {}, "", "amd64")
+
+
+def test_a_stage_that_only_a_trigger_of_the_base_image_reads_is_explained() -> None:
+    dockerfile = Dockerfile("FROM a AS tools\nFROM r.lab/b:1", {}, "", "amd64")
+    base = b'{"architecture": "amd64", "config": {"OnBuild": ["COPY --from=tools /a /a"]}}'
+    with pytest.raises(BadRequest, match="line 1: an ONBUILD of the base image reads a: add a COPY"):
+        dockerfile.rewrite(ContextFiles(()), {"r.lab/b:1": base}, "4.3.1")

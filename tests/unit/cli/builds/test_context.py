@@ -49,6 +49,14 @@ def test_a_pattern_with_many_wildcards_does_not_backtrack(piece: str, path: str)
     assert not rules.excludes(f"{path}C") and rules.excludes(f"{path}B")
 
 
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(
+    ("pattern", "path"), [("[[]id].js", "[id].js"), ("[a&&b]", "&"), ("[+--]", ","), ("a\f*", "a\fb")]
+)
+def test_characters_that_are_special_only_to_python_are_literal(pattern: str, path: str) -> None:
+    assert list(filter(IgnoreRules(pattern).excludes, [path, "x"])) == [path]
+
+
 def test_an_invalid_pattern_names_its_line() -> None:
     with pytest.raises(BadRequest, match="ignore line 2"):
         IgnoreRules("a\n[b", "ignore")
