@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,11 +15,12 @@ from orchestr8.applications.objects import host_problem, normalize_host
 from orchestr8.compose import values
 from orchestr8.compose.coolify.generated import GENERATED, SIGNING_KEY
 from orchestr8.compose.objects import Object, digest, object_name
+from orchestr8.compose.shapes import long_form
 from orchestr8.compose.variables import interpolate
 
 MARKER = re.compile(r"@@(SERVICE_\w+)@@")
-REFERENCE = re.compile(r"\$\{?(\w+)")
-SITE = re.compile(r"SERVICE_(URL|FQDN)_(\w+?)(?:_([0-9]{1,5}))?")
+REFERENCE = re.compile(r"\$\{?(\w+)", re.ASCII)
+SITE = re.compile(r"SERVICE_(URL|FQDN)_(\w+?)(?:_([0-9]{1,5}))?", re.ASCII)
 _HEADER, _HEADER_PORT = re.compile(r"(?m)^# slogan:"), re.compile(r"(?m)^# port: *([0-9]{1,5})")
 _TELLTALE = re.compile(r"(?<!\$)\$\{?(SERVICE_PASSWORD_\w++)(?!:?[-+?])|^(SERVICE_(?:URL|FQDN)_\w+_[0-9]+)$")
 _DEFAULT = re.compile(r"(?<!\$)\$\{(\w+):?([-?])((?:[^{}]|\{[^{}]*\})++)\}")
@@ -50,7 +51,7 @@ def translate(
 ) -> tuple[Template | None, dict[str, str]]:
     """Change the documents of a template in place, and return it with its variables. Raises ValueError."""
     strings, variables = list(_strings(documents)), dict(given)
-    choices = [values.flag(each["x-coolify"]) for each in documents if "x-coolify" in each]
+    choices = [long_form(each["x-coolify"], values.flag, "x-coolify") for each in documents if "x-coolify" in each]
     is_declared = choices[-1] if choices else bool(_HEADER.search(text))
     telltales = (match[1] or match[2] for each in strings for match in _TELLTALE.finditer(each))
     if not is_declared and (choices or all(name in given for name in telltales)):
@@ -60,13 +61,14 @@ def translate(
     for document in documents:
         template.directories.extend(_translate_mounts(document, is_file))
     sites = {each.name for each in template.sites}
-    for name in sorted({name for each in strings for name in re.findall(r"\bSERVICE_\w+", each)}):
+    for name in sorted({name for each in strings for name in re.findall(r"\bSERVICE_\w+", each, re.ASCII)}):
         if GENERATED.fullmatch(name):
             needed = (SIGNING_KEY, name) if name.startswith("SERVICE_SUPABASE") else (name,)
             template.secrets.update({each: given.get(each, "") for each in needed})
             variables[name] = f"@@{name}@@"
         elif (site := SITE.fullmatch(name)) and site[2] in sites:
             variables[name] = f"@@{name}@@"
+    _check_distinct([*template.secrets, *(f"SERVICE_URL_{each}" for each in sorted(sites))])
     for name, service in services:
         service.pop("exclude_from_hc", None)
         variables.setdefault(f"SERVICE_NAME_{re.sub('[-.]', '_', name).upper()}", name)
@@ -74,8 +76,16 @@ def translate(
     environments = _strings([service.get("environment") for _, service in services])
     for name, operator, default in (found for each in environments for found in _DEFAULT.findall(each)):
         if name not in variables and (operator == "-" or is_declared):
-            variables[name] = interpolate(default, variables, set())
+            variables[name] = long_form(default, lambda each: interpolate(each, variables, set()), name)
     return template, variables
+
+
+def _check_distinct(variables: Iterable[str]) -> None:
+    """The variables give their names to Secrets and hosts."""
+    owners: dict[str, str] = {}
+    for each in variables:
+        if (other := owners.setdefault(object_name(each), each)) != each:
+            raise ValueError(f"{other} and {each} differ only in case or underscores: rename one of them")
 
 
 def _strings(value: Any) -> Iterator[str]:
@@ -97,10 +107,10 @@ def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[st
     unclaimed = 0 if any(each.endswith(f"_{main_port}") for each in re.findall(r"SERVICE_\w+", text)) else main_port
     hosts = {match[2]: _read_host(name, value) for name, value in given.items() if (match := SITE.fullmatch(name))}
     for name, service in services:
-        environment = values.pairs(service.get("environment"))
+        environment = long_form(service.get("environment"), values.pairs, f"services.{name}.environment")
+        checked = _CHECKED_PORT.findall(str(service.get("healthcheck")))
         for match in filter(None, map(SITE.fullmatch, environment if isinstance(environment, dict) else ())):
-            checked = _CHECKED_PORT.findall(str(service.get("healthcheck")))
-            port = int(match[3] or unclaimed or next(iter(checked), 80))
+            port = long_form(match[3] or unclaimed or next(iter(checked), 80), values.target_port, match[0])
             unclaimed = 0 if port == main_port else unclaimed
             found.append((TemplateSite(match[2], name, port, hosts.get(match[2])), str(environment[match[0]])))
     sites: dict[str, TemplateSite] = {}
@@ -118,17 +128,22 @@ def _read_host(variable: str, value: str) -> str:
 
 def _translate_mounts(document: Object, is_file: Callable[[str], bool]) -> Iterator[str]:
     """Declare the volumes, and turn inline files into configs. Yield the directories that become volumes."""
-    services = [service for _, service in _services(document) if isinstance(service.get("volumes"), list)]
-    mounts = (each for service in services for each in service["volumes"] if isinstance(each, dict))
-    contents = {str(each.get("source")): values.text(each["content"] or "") for each in mounts if "content" in each}
+    services = {name: each for name, each in _services(document) if isinstance(each.get("volumes"), list)}
+    contents = {
+        str(each.get("source")): long_form(each["content"], values.optional_text, f"services.{name}.volumes") or ""
+        for name, service in services.items()
+        for each in service["volumes"]
+        if isinstance(each, dict) and "content" in each
+    }
     volumes, configs = (_section(document, key, dict) for key in ("volumes", "configs"))
-    for service in services:
+    for name, service in services.items():
         written, service["volumes"] = service["volumes"], []
         for each in written:
             if isinstance(each, str) and "$" in each.partition(":")[0]:
                 service["volumes"].append(each)
                 continue
-            mount = {k: v for k, v in values.mounts(each)[0].items() if k not in ("is_directory", "isDirectory")}
+            (mount,) = long_form(each, values.mounts, f"services.{name}.volumes")
+            mount = {k: v for k, v in mount.items() if k not in ("is_directory", "isDirectory")}
             if (source := str(mount.get("source", ""))) in contents:
                 configs[digest(source)] = {"content": contents[source].replace("$", "$$")}
                 granted = {"source": digest(source), "target": mount.get("target"), "mode": 0o755}

@@ -55,9 +55,10 @@ def with_secrets_in_variables(project: Project, service: Service, notes: Notes) 
 
 
 def with_secret_references(project: Project, container: Object) -> Object:
+    assert project.template is not None
     text = json.dumps(container)
-    names = sorted(set(MARKER.findall(text)))
+    names = sorted(set(MARKER.findall(text)) & project.template.secrets.keys())
     sources = {name: {"secretKeyRef": {"name": secret_name(project.name, name), "key": VALUE_KEY}} for name in names}
-    result: Object = json.loads(MARKER.sub(r"$(\1)", text))
+    result: Object = json.loads(MARKER.sub(lambda each: f"$({each[1]})" if each[1] in sources else each[0], text))
     others = (each for each in result.get("env", ()) if each["name"] not in sources)
     return result | filled(env=[*({"name": name, "valueFrom": each} for name, each in sources.items()), *others])

@@ -75,6 +75,12 @@ def test_sites_get_ports_and_host_names():
         ("environment: ['A=${KEY:?}']", "", "KEY must be set"),
         ("environment: [SERVICE_URL_A]", 'SERVICE_FQDN_A=a"b', "host name in SERVICE_FQDN_A"),
         ("environment: [SERVICE_URL_A_1=/a, SERVICE_URL_A_2=/b]", "", "cannot share a site"),
+        ("environment: [SERVICE_URL_A_70000]", "", "SERVICE_URL_A_70000: '70000' is not a port"),
+        ("environment: [SERVICE_URL_A, SERVICE_URL_a]", "", "SERVICE_URL_A and SERVICE_URL_a differ only"),
+        ("command: $SERVICE_USER_A $SERVICE_USER_A_", "", "SERVICE_USER_A and SERVICE_USER_A_ differ only"),
+        ("environment: [A: b]", "", "services.web.environment: expected a string"),
+        ("volumes: ['a:']", "", "services.web.volumes: 'a:'"),
+        ("volumes: [{content: []}]", "", "services.web.volumes: expected a string"),
         ("environment: 5, volumes: [{content: x}], configs: 3", "", "environment"),
     ],
 )
@@ -102,3 +108,18 @@ def test_values_have_their_form_and_differ(kind, pattern):
 def test_a_supabase_token_is_signed_with_the_generated_key():
     key, token = generate(*load("environment: [A=$SERVICE_SUPABASEANON_KEY]").template.secrets)
     assert jwt.decode(token, key, ["HS256"])["role"] == "anon"
+
+
+def test_text_that_resembles_a_marker_stays_text():
+    converted = convert(load("environment: [A=@@SERVICE_NAME@@, B=$SERVICE_USER_Aä]"), NO_BIND_SOURCES)
+    assert [each.get("value") for each in converted.containers["web"]["env"]] == [
+        None,
+        "@@SERVICE_NAME@@",
+        "$(SERVICE_USER_A)ä",
+    ]
+
+
+@pytest.mark.parametrize(("written", "content"), [("0", "0"), ("false", "false"), ("null", "")])
+def test_an_inline_file_keeps_its_content(written, content):
+    project = load(f"volumes: [{{type: bind, source: ./a, target: /a, content: {written}}}]")
+    assert [each["content"] for each in project.configs.values()] == [content]
