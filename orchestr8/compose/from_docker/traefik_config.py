@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import itertools
 import posixpath
+import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 
@@ -19,6 +21,7 @@ _ROUTING_SETTINGS = ("entrypoints.", "providers.docker.exposedbydefault", "provi
 _READ_PROVIDERS = ("docker", "file", "providersthrottleduration", "precedence")
 _IMAGE_LABEL = "org.opencontainers.image."
 _VALUES_MAX = 100_000
+_DEEP_KEY = re.compile(rb"(?:\.[^.,=|\n]++){200}")  # tomllib's cost is quadratic in the parts of a dotted key
 
 
 def is_traefik(container: DockerContainer) -> bool:
@@ -135,8 +138,11 @@ def _absolute(proxy: DockerContainer, path: str) -> str:
 def _parse_file(proxy: DockerContainer, path: str) -> dict[str, str]:
     if (content := proxy.files[path]) is None:
         raise ValueError(f"{path} is a link, too large or unreadable")
+    content = content.removeprefix(codecs.BOM_UTF8)
     if all(line.strip()[:1] in (b"", b"#") for line in content.splitlines()):
         return {}
+    if path.endswith(".toml") and _DEEP_KEY.search(content):
+        raise ValueError(f"{path} has a key with more than 200 parts")
     try:
         value = tomllib.loads(content.decode()) if path.endswith(".toml") else manifest_text.value(content, path)
         found = list(itertools.islice(_flatten(value, ""), _VALUES_MAX + 1))

@@ -81,11 +81,15 @@ class RouterReader:
                 for name, port in USUAL_ENTRY_POINTS.items()
             }
 
-    def redirections(self) -> Iterator[Router]:
+    def redirections(self, notes: Notes) -> Iterator[Router]:
         """Yield the routers that Traefik creates for entry points that redirect."""
         for name, options in self._entry_points.items():
             if (port := self._port(name)) and (redirection := below(options, "http.redirections.entrypoint.")):
-                priority = _priority(redirection.get("priority", ""), _REDIRECTION_PRIORITY)
+                try:
+                    priority = _priority(redirection.get("priority", ""), _REDIRECTION_PRIORITY)
+                except ValueError as error:
+                    notes.refuse(f"entrypoints.{name}.http.redirections", f"{error}: correct Traefik's configuration")
+                    continue
                 actions = {port: Action.REDIRECT if port == HTTP else Action.ELSEWHERE}
                 yield Router(name=f"entrypoints.{name}", priority=priority, requests=[RequestSet()], actions=actions)
 
@@ -209,8 +213,8 @@ def _has_tls(options: Mapping[str, str]) -> bool:
 
 
 def _priority(text: str, default: int) -> int:
-    if not re.fullmatch("(?:0|-?[1-9][0-9]{0,17})?", text):
-        raise ValueError(f"the priority {text!r} is not a number")
+    if text != str(default) and not re.fullmatch("(?:0|-?[1-9][0-9]{0,17})?", text):
+        raise ValueError(f"the priority {text!r} is not a number of at most 18 digits")
     return int(text or 0) or default
 
 

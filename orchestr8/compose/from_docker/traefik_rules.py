@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from orchestr8.applications.objects import host_problem
 
-_TOKEN = re.compile(r'`[^`]*+`|"(?:[^"\\]|\\.)*+"|\w++|&&|\|\||\S')
+_TOKEN = re.compile(r'`[^`]*+`|"(?:[^"\\]|\\.)*+"?|\w++|&&|\|\||\S', re.DOTALL)
 _EARLY_LINE_END = re.compile(r"\)[ \t]*+\n\s*+\S")  # in Go's syntax, this ends the expression
 _PATH = re.compile(r"/(?:[\w.~-]++/)*+[\w.~-]*+", re.ASCII)
 _ANY_HOST = re.compile(r"\^?(?:\.[+*]|\{\w+:\.[+*]\})\$?")
-_DEPTH_MAX, _ALTERNATIVES_MAX = 20, 500
+_DEPTH_MAX, _ALTERNATIVES_MAX, _CONDITIONS_MAX = 20, 500, 100
 
 
 class _Call(NamedTuple):
@@ -44,16 +44,19 @@ class RequestSet(NamedTuple):
 def parse_rule(rule: str, *, allows_lists: bool) -> list[RequestSet]:
     """Only the syntax of Traefik 2 ``allows_lists``, such as Host(`a`, `b`)."""
     found: list[RequestSet] = []
+    ends_early = _EARLY_LINE_END.search(rule) is not None
     for calls in _parse(rule):
         hosts: tuple[str, ...] = ()
         paths: tuple[str, ...] = ()
-        is_prefix, is_approximate = True, _EARLY_LINE_END.search(rule) is not None
+        is_prefix, is_approximate = True, ends_early
         for name, values, is_negated in calls:
             if len(values) > 1 and not allows_lists and name in ("host", "path", "pathprefix"):
                 raise ValueError("Traefik 3 ignores a rule with a list of hosts or paths, so join them with ||")
             if is_negated:
                 is_approximate = True
-            elif name == "host" and not hosts and not any(map(host_problem, values)):
+            elif (
+                name == "host" and not hosts and not any(each != each.strip() or host_problem(each) for each in values)
+            ):
                 hosts = tuple(each.lower().removesuffix(".") for each in values)
             elif name in ("path", "pathprefix") and not paths and all(map(_PATH.fullmatch, values)):
                 paths, is_prefix = values, name == "pathprefix"
@@ -93,6 +96,8 @@ def _parse_operation(tokens: deque[str], operator: str, is_negated: bool, depth:
             operand = _parse_operand(tokens, is_negated, depth)
         _check_size(len(found) + len(operand) if is_union else len(found) * len(operand))
         found = found + operand if is_union else [left + right for left in found for right in operand]
+        if max(map(len, found)) > _CONDITIONS_MAX:
+            raise ValueError(f"the expression requires more than {_CONDITIONS_MAX} conditions at once")
         if not _accept(tokens, operator):
             return found
 
