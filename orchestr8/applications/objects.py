@@ -208,7 +208,8 @@ def check_ownership(name: str, existing: Document) -> None:
 
 
 def normalize_host(host: str) -> str:
-    return host.strip().lower().removesuffix(".")
+    """Normalizing twice changes nothing more, so a check of the result cannot hide a second trailing dot."""
+    return re.sub(r"(?<=\w)\.\Z", "", host.strip().lower())
 
 
 def split_hosts(text: str) -> list[str]:

@@ -27,6 +27,7 @@ from orchestr8.errors import Cause, Invalid
 
 _NOTHING = ApplicationSpec()
 _ITEMS_MAX = 50
+_CHECKED_ITEMS_MAX = 2_000  # checking a longer list or map would block the event loop
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
 _PROJECT_FIELDS = ("source", "hosts", "redirects", "port", "release_command", "previews", "rehearse", "rehearse_paths")
@@ -99,10 +100,20 @@ def follow_request(spec: ApplicationSpec, release: ReleaseRequest, args: dict[st
 
 def edit_problems(namespace: str, name: str, new: ApplicationSpec, old: ApplicationSpec | None) -> list[Cause]:
     """Return the errors of an edit. The objects may have given ``old`` some errors, which do not count."""
+    if oversized := set(_oversized_fields("spec", new)) - set(_oversized_fields("spec", old)):
+        return [Cause(path, f"must have at most {_CHECKED_ITEMS_MAX:,} items") for path in sorted(oversized)]
     known = set(_problems(name, old)) if old else set()
     problems = list(_ineffective_changes(namespace, name, new, old))
     problems += (each for each in _problems(name, new) if each not in known)
     return [Cause(*each) for each in dict.fromkeys(problems)]
+
+
+def _oversized_fields(path: str, value: object) -> Iterator[str]:
+    if isinstance(value, msgspec.Struct):
+        for name, json_name in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
+            yield from _oversized_fields(f"{path}.{json_name}", getattr(value, name))
+    elif isinstance(value, tuple | dict) and len(value) > _CHECKED_ITEMS_MAX:
+        yield path
 
 
 def _ineffective_changes(
