@@ -8,9 +8,10 @@ import re
 import click
 
 from orchestr8.cli.cluster import duration_seconds
+from orchestr8.cli.failures import Failure
 
 AT_HELP = "A time in your zone, such as 14:31:59, '2027-03-01 18:00' or '10m ago'."
-_TIME = re.compile(r"(?:(\d{4}-\d\d-\d\d)[T ])?(\d?\d)(:\d\d(?::\d\d)?)(?:\.\d+)? ?(Z|UTC|[+-]\d\d(?::?\d\d)?)?")
+_TIME = re.compile(r"(?:(\d{4}-\d\d-\d\d)[T ])?(\d?\d)(:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d(?::?[0-5]\d)?)?")
 
 
 def parse_time(text: str, now: dt.datetime) -> dt.datetime:
@@ -22,7 +23,7 @@ def parse_time(text: str, now: dt.datetime) -> dt.datetime:
         else:
             at = _parse_clock_time(text, now)
         at = at.replace(microsecond=0).astimezone()
-    except (ValueError, OverflowError) as error:
+    except (ValueError, OverflowError, Failure) as error:
         raise click.UsageError(
             f"--at: {text!r} is not a time: write 14:31:59, '2027-03-01 18:00', 2027-03-01T18:00Z or '10m ago'"
         ) from error

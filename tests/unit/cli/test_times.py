@@ -42,6 +42,9 @@ def test_time_is_read_in_the_users_zone(text, shown):
         ("14:31", "future"),
         ("2027-10-31 02:30", "clocks changed"),
         ("2027-03-01", "not a time"),
+        ("0:15.59", "not a time"),
+        ("0:15+01:75", "not a time"),
+        ("10min ago", "--at: '10min ago' is not a time"),
         ("25:00", "not a time"),
     ],
 )
