@@ -17,8 +17,11 @@ def pack(changes: AssignmentsMessage) -> bytes:
 
 def unpack(data: bytes) -> AssignmentsMessage:
     """Raise BadRequest if the pack is damaged, or would not fit in a frame without compression."""
+    stream = zlib.decompressobj()
     try:
-        encoded = zlib.decompressobj().decompress(data, limits.RPC_FRAME_BYTES)
+        encoded = stream.decompress(data, limits.RPC_FRAME_BYTES)
+        if not stream.eof:  # the checksum is at the end
+            raise zlib.error("it is truncated or too large")
         return msgspec.msgpack.decode(encoded, type=AssignmentsMessage)
-    except (zlib.error, msgspec.DecodeError) as error:
+    except (zlib.error, msgspec.DecodeError, UnicodeError, RecursionError) as error:
         raise BadRequest(f"cannot read a pack of assignments: {error}") from error

@@ -22,7 +22,7 @@ _TOKEN = re.compile(rb"""--.*|/\*|[eE]?'|\$(?:[A-Za-z_\x80-\xff][\w\x80-\xff]*)?
 _REST_OF_ESCAPE_STRING = re.compile(rb"(?:[^'\\]|\\.|'')*+'", re.DOTALL)
 _NAME = rb'(?:"[^"]*"|[\w.\x80-\xff])++'
 _COLUMNS = rb'\((?:"[^"]*"|[\w\s,\x80-\xff])*+\)'
-_COPY = re.compile(rb"(?i)COPY\s+" + _NAME + rb"\s*(?:" + _COLUMNS + rb")?\s*FROM\s+stdin\b")
+_COPY = re.compile(rb"(?i)COPY\s+" + _NAME + rb"\s*+(?:" + _COLUMNS + rb")?\s*FROM\s+stdin\b")
 # Owners, privileges, the database itself, and objects that may belong to the superuser. The import is one transaction.
 _OMITTED = re.compile(
     rb"(?is)(GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|(RE)?SET SESSION AUTHORIZATION|BEGIN|START|COMMIT|END"

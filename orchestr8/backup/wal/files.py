@@ -145,7 +145,7 @@ class WalFiles:
         self._write(REPLAY, "until", f"{until.astimezone(dt.UTC) if until else dt.datetime.max:%F %T.%f}".encode())
 
     def _position(self, repository: str) -> WalPosition | None:
-        with suppress(msgspec.DecodeError, UnicodeError):
+        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
             position = msgspec.json.decode(self._read("wal/position"), type=WalPosition)
             if position.repository == repository and re.fullmatch("[0-9a-f]{0,32}", position.parent + position.head):
                 return position

@@ -48,3 +48,8 @@ def test_upload_is_not_recorded_in_other_data(volume, tmp_path, replaced):
     (tmp_path / replaced).symlink_to(tmp_path / "other")
     with pytest.raises((FileNotFoundError, NotADirectoryError)):
         files.record_upload(batch, "a")
+
+
+def test_a_deeply_nested_position_counts_as_missing(volume):
+    (volume / "wal/position").write_text('{"a":' + "[" * 4_000)
+    assert WalFiles(volume).next_batch("repository").paths == ["wal/000000010000000000000001"]
