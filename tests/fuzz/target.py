@@ -13,7 +13,11 @@ from typing import NamedTuple, NoReturn
 
 from tests import ROOT
 
-NAMES = ("cel", "protobuf", "spdy", "cron", "compose", "yaml", "http", "http2")
+NAMES = (
+    *("cel", "protobuf", "spdy", "cron", "compose", "yaml", "http", "http2", "packs", "oidc", "application"),
+    *("dockerfile", "dockerignore", "starter", "coolify", "compose_settings", "traefik_rule", "traefik_config"),
+    *("times", "kernel", "wal", "sql_dump"),
+)
 OVER_BUDGET = "over-budget"
 _ABORT_AFTER_BUDGETS = 3
 
