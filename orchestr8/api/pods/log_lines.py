@@ -88,6 +88,7 @@ class LogSearch(msgspec.Struct, frozen=True, kw_only=True):
     pod: str = ""
     selector: str = ""
     cron_job: str = ""
+    owned_jobs: tuple[str, ...] = ()  # a manual run of the CronJob can have any name
     container: str = ""
     all_containers: bool = False
     match: str = ""
@@ -105,7 +106,8 @@ class LogSearch(msgspec.Struct, frozen=True, kw_only=True):
         selector, job = selectors.parse_labels(self.selector), re.compile(rf"{re.escape(self.cron_job)}-\d+")
 
         def is_wanted(name: str, labels: Mapping[str, str]) -> bool:
-            matches_cron_job = not self.cron_job or job.fullmatch(labels.get("job-name", "")) is not None
+            job_name = labels.get("job-name", "")
+            matches_cron_job = not self.cron_job or job_name in self.owned_jobs or job.fullmatch(job_name) is not None
             return self.pod in ("", name) and matches_cron_job and selector.matches(labels)
 
         return is_wanted

@@ -18,6 +18,7 @@ from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.applications import list_applications
 from orchestr8.cli.sources import Source, find_source, wait_for_answer, webhook_url
 from orchestr8.errors import Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
@@ -42,6 +43,16 @@ def parse_secret_keys(options: Iterable[str]) -> dict[str, SecretKey]:
                 "`orchestr8 create secret generic SECRET --from-file KEY=FILE`, and write id=NAME,secret=SECRET,key=KEY"
             )
     return keys
+
+
+def check_not_duplicate(cluster: Cluster, url: str, default_name: str) -> None:
+    """Raise Failure if the command probably lacks the --name of the application that already follows ``url``."""
+    sources = {each.name: each.spec.source for each in list_applications(cluster, cluster.namespace)}
+    for name, source in sources.items() if default_name not in sources else ():
+        is_variant = source.build and (source.build.dockerfile not in ("", "Dockerfile") or source.build.target)
+        if source.git and source.git.url == url and not (source.git.path or is_variant):
+            hint = f"add `--name {name}` to change it, or `--name {default_name}` for a second application"
+            raise Failure(f"nothing was deployed, because app/{name} already follows this repository", hint, 2)
 
 
 def follow_branch(cluster: Cluster, request: FollowRequest) -> None:

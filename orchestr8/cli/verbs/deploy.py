@@ -24,7 +24,7 @@ from orchestr8.cli.builds.secrets import read_build_secrets
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.databases.lookup import database_variables
 from orchestr8.cli.deployment.application import deploy_application
-from orchestr8.cli.deployment.branch import follow_branch, is_git_url, parse_secret_keys
+from orchestr8.cli.deployment.branch import check_not_duplicate, follow_branch, is_git_url, parse_secret_keys
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.deployment.env_files import with_env_files
 from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
@@ -271,6 +271,8 @@ def _deploy_branch(
         args=_parse_variables(arguments, "build_arg") if options["build_arg"] else None,
         secrets=parse_secret_keys(options["build_secret"]) if options["build_secret"] else None,
     )
+    if not (options["host"].main or any(map(options.get, ("name", "branch", "path", "dockerfile", "target", "file")))):
+        check_not_duplicate(cluster, url, default_source_name(url))
     request = _release_request(cluster, default_source_name(url), None, options, wait_seconds)
     # No later release can read this computer's files again.
     request = replace(request, application=replace(request.application, env_file_paths=()))

@@ -111,9 +111,8 @@ def logs(
         cluster.clock.sleep(_POLL_SECONDS)
         choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
     if pods == [] and not options["deleted"]:
-        raise NotFound(
-            f"no pods found for {what or selector} in namespace {cluster.namespace}; --deleted includes deleted pods"
-        )
+        subject = f" for {what or selector}" if what or selector else ""
+        raise NotFound(f"no pods found{subject} in namespace {cluster.namespace}; --deleted includes deleted pods")
     pods = pods or []
     if choice.get("workload", "").startswith("Deployment/") and not search and not options["follow"]:
         pods, choice = _without_replaced_pods(cluster, pods, choice)

@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
 from orchestr8.master.logs import fan_out as merged_logs
 from orchestr8.store.stored import StoredObject
+from orchestr8.store.view import View
 
 JSON_LINES = "application/jsonl"
 _SUBPROTOCOL = "logs.orchestr8.io"
@@ -57,7 +58,7 @@ class LogsRoute:
         search = msgspec.structs.replace(search, namespace_uid=found.obj.metadata.uid)
         workload = await _workload(call, deps, namespace) if query.text("workload") else None
         if workload is not None:
-            search = _restrict_to_workload(search, workload)
+            search = _restrict_to_workload(search, workload, deps.store.view())
         if pod and not search.deleted:
             await _find(call, deps, "Pod", namespace, pod)
         if (count := len(merged_logs.selected_pods(deps.store.view(), search))) > limits.LOG_PODS:
@@ -128,10 +129,11 @@ async def _workload(call: Call, deps: FeatureDeps, namespace: str) -> StoredObje
     return await _find(call, deps, kind.name, namespace, name)
 
 
-def _restrict_to_workload(search: LogSearch, workload: StoredObject) -> LogSearch:
+def _restrict_to_workload(search: LogSearch, workload: StoredObject, view: View) -> LogSearch:
     kind, _, name = workload.key
     if kind == "CronJob":
-        return msgspec.structs.replace(search, cron_job=name)
+        jobs = [each.metadata.name for each in view.owned_by(workload.obj.metadata) if each.kind == "Job"]
+        return msgspec.structs.replace(search, cron_job=name, owned_jobs=tuple(jobs[-limits.LOG_PODS :]))
     selector = selectors.from_workload(workload.obj.spec.selector)  # type: ignore[attr-defined]
     if not selector.requirements:
         raise BadRequest(f"{kind} {name} selects no pods by label")

@@ -290,9 +290,9 @@ async def test_invalid_parameters_are_rejected_by_name(autojump_clock):
 
 
 def test_cron_job_filter_matches_only_pods_of_its_jobs():
-    is_wanted = LogSearch(namespace="", namespace_uid="", cron_job="tidy").pod_filter()
-    jobs = ("tidy-29000000", "tidy-up-29000000", "tidy", "")
-    assert [is_wanted("p", {"job-name": job}) for job in jobs] == [True, False, False, False]
+    is_wanted = LogSearch(namespace="", namespace_uid="", cron_job="tidy", owned_jobs=("trial",)).pod_filter()
+    jobs = ("tidy-29000000", "tidy-up-29000000", "tidy", "", "trial")
+    assert [is_wanted("p", {"job-name": job}) for job in jobs] == [True, False, False, False, True]
 
 
 async def test_search_for_deleted_pods_names_other_nodes_only_to_users_who_may_list_them(autojump_clock):
