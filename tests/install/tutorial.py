@@ -11,15 +11,13 @@ from pathlib import Path
 from tests.cluster.data import database_images
 from tests.cluster.images import archives
 from tests.cluster.lab import images
-from tests.cluster.lab.inside import Inside
 from tests.install import dist, readme
 from tests.install.conftest import FILE
 from tests.install.machine import Machine, addresses, machines
+from tests.install.outside_servers import outside_servers, prepare_host
 from tests.support.backup.servers import Garage
-from tests.support.git_server import git_server
 
 TUTORIAL, GUIDE = "docs/guide/tutorial.md", "docs/guide/lost-masters.md"
-_LOOP_DEVICES = "mknod /dev/loop-control c 10 237; for n in $(seq 0 127); do mknod /dev/loop$n b 7 $n; done"
 _VISIT = "curl -fsS --cacert ca.crt --resolve shop.example.org:443:127.0.0.1 https://shop.example.org"
 
 
@@ -28,12 +26,7 @@ def open_shop(root: Path, names: Iterable[str], directory: Path) -> Iterator[Sho
     """Boot empty hosts with the binary, and start the servers."""
     with machines(root, addresses(*names)) as hosts:
         lab = next(iter(hosts.values())).lab
-        lab.outside(["sh", "-ec", "ip route add 10.0.0.0/24 dev $(ip -o -4 address show scope global | cut -d' ' -f2)"])
-        with (
-            Garage(directory / "garage", lab) as s3,
-            Inside(lab.segment) as inside,
-            git_server(directory, host=s3.ip, inside=inside) as repository,
-        ):
+        with outside_servers(lab, directory) as (s3, repository):
             repository.git("config", "http.receivePack", "true")
             repository.git("config", "receive.denyCurrentBranch", "ignore")
             yield Shop(hosts, s3, repository.url, directory)
@@ -112,4 +105,4 @@ class Shop:
 
     def _prepare(self, host: Machine) -> None:
         host.put(dist.built(), FILE)
-        host.type(f"ip route add {self.s3.ip} dev eth0; {_LOOP_DEVICES}")
+        prepare_host(host, self.s3)

@@ -89,16 +89,20 @@ class Shop:
         assert find_violations(visits, self.stored_orders()) == planted
 
 
-def _push_images() -> None:
+def build_shop_image(database: images.Image) -> images.Image:
     """The shop's image is the database's with one more layer, which provides libpq and saves a second large pull."""
     with tempfile.TemporaryDirectory() as directory:
         program, source = Path(directory, "shop"), Path(__file__).with_name("shop.c")
         compiler = ["gcc", "-Os", "-s", "-Wall", "-Werror", "-I/usr/include/postgresql"]
         subprocess.run([*compiler, "-o", program, source, "-lpq"], check=True)
         layer = {"bin/shop": (program.read_bytes(), 0o755)}
+    return images.stack("shop", "1", database, [layer], cmd=["shop"])
+
+
+def _push_images() -> None:
     database = database_images.build(_POSTGRES)
     images.push(database, REGISTRY)
-    images.push(images.stack("shop", "1", database, [layer], cmd=["shop"]), REGISTRY)
+    images.push(build_shop_image(database), REGISTRY)
 
 
 if __name__ == "__main__":
