@@ -23,6 +23,7 @@ from tests.install.outside_servers import outside_servers, prepare_host
 pytestmark = pytest.mark.slow
 
 COMMIT = "feb1bfb6"
+POSTGRES_CLAIM, VALKEY_CLAIM = f"db-postgres{OLD_POSTGRES}", "cache-valkey"
 
 
 class OrdersBackup(NamedTuple):
@@ -82,6 +83,8 @@ def test_upgrade_rollback_second_upgrade_and_restore(cluster: BusyCluster, tmp_p
             wait_for_applications(cluster)
         with cluster.stage("release after the second upgrade"):
             cluster.release("v4")
+    for name, site in cluster.sites.items():
+        print(f"{name}: {len(site.visitors.visits())} requests in total")
     restore_state(cluster, backups)
     restore_data(cluster, backups)
     cluster.release("v5")
@@ -94,18 +97,24 @@ def back_up(cluster: BusyCluster) -> Backups:
 
     def back_up_orders(name: str, claim: str) -> OrdersBackup:
         site = cluster.sites[name]
-        return OrdersBackup(cluster.back_up_claim(site.namespace, claim), before[name], site.acknowledged_orders())
+        before = site.acknowledged_orders()
+        cluster.back_up_claim(site.namespace, claim)  # 0.2.0 may return a scheduled backup that began earlier
+        return OrdersBackup(cluster.back_up_claim(site.namespace, claim), before, site.acknowledged_orders())
+
+    def are_databases_verified() -> bool:
+        events = cluster.items("events --field-selector reason=BackupVerified")
+        return {POSTGRES_CLAIM, VALKEY_CLAIM} <= {each["involvedObject"]["name"] for each in events}
 
     cluster.run("create secret generic note --from-literal=text=old")
     cluster.run("database shell cache -- set note old")
-    # In 0.2.0, `volume backup` may return a scheduled backup that began earlier, but none begins without a target.
-    before = {name: site.acknowledged_orders() for name, site in cluster.sites.items()}
     cluster.set_backup_target()
+    # A state from the middle of 0.2.0's trial restore has a temporary claim, which the user would have to delete.
+    cluster.master.wait_for("the databases' trial restores have passed", are_databases_verified, SECONDS)
     backups = Backups(
         shop_volume=back_up_orders("shop", "shop-data"),
         wiki_volume=back_up_orders("wiki", "data"),
-        postgres=back_up_orders("shop", f"db-postgres{OLD_POSTGRES}"),
-        valkey=cluster.back_up_claim("default", "cache-valkey"),
+        postgres=back_up_orders("shop", POSTGRES_CLAIM),
+        valkey=cluster.back_up_claim("default", VALKEY_CLAIM),
         state=re.findall(r"orchestr8-\S+\.o8b", cluster.run("backup create"))[0],
     )
     cluster.run("delete secret note")
