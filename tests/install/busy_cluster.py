@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from tests.cluster.api import until
 from tests.cluster.data import database_images
 from tests.cluster.images import archives
 from tests.cluster.ingress.asking import ask
@@ -167,13 +168,10 @@ class BusyCluster:
         assert [site.page() for site in self.sites.values()] == [f"{name}-{version}" for name in self.sites]
 
     def wait_for_operations(self) -> None:
-        """Wait until all operations have ended, and check that they have succeeded."""
+        def unsuccessful() -> list[dict[str, Any]]:
+            return [each for each in self.items("operations -A") if each.get("status", {}).get("phase") != "Succeeded"]
 
-        def phases() -> set[str]:
-            return {each.get("status", {}).get("phase") for each in self.items("operations -A")}
-
-        self.master.wait_for("the operations end", lambda: phases() <= {"Succeeded", "Failed", "Cancelled"}, SECONDS)
-        assert phases() == {"Succeeded"}, self.run("get operations -A")
+        until("all operations have succeeded", unsuccessful, holds=lambda found: not found, seconds=300, step=1)
 
     def containers(self) -> dict[str, str]:
         """Return the container ID of each pod of the sites and their databases."""
