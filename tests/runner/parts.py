@@ -106,7 +106,7 @@ SYSTEM = (
     ),
     Part(
         "install",
-        60,
+        80,
         tests=("tests/install",),
         setup=(*_PROGRAMS, "install-packages"),
         slow_setup=("previous-root", "newest-libraries"),
