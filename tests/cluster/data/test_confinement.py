@@ -13,7 +13,7 @@ from tests.support.volumes.deep_trees import DEPTH
 @pytest.mark.cannot("crash a worker with a volume's files")
 def test_swapped_directories_lead_no_operation_out_of_a_local_volume(cluster, space, tmp_path):
     node = cluster.workers[0]
-    worker_pids = node.run(["pgrep", "-f", "orchestr8 worker$"]).stdout
+    worker_pid = node.run(["pgrep", "--oldest", "-f", "orchestr8 worker$"]).stdout
     (tmp_path / "target").mkdir()
     cluster.cli("backup", "target", "set", f"file://{tmp_path}/target")
     try:
@@ -24,6 +24,6 @@ def test_swapped_directories_lead_no_operation_out_of_a_local_volume(cluster, sp
         attack.replace_files()
         attack.move()
         attack.end()
-        assert node.run(["pgrep", "-f", "orchestr8 worker$"]).stdout == worker_pids
+        assert node.run(["pgrep", "--oldest", "-f", "orchestr8 worker$"]).stdout == worker_pid
     finally:
         cluster.cli("backup", "target", "remove")
