@@ -44,5 +44,7 @@ def test_joined_master_uses_the_custom_range_until_it_is_widened():
             cluster.wait_masters()
             _wait_for_problems(cluster, *problems)
         cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "w3"}})
-        subnet = until("w3 has a subnet", lambda: cluster.api.get(f"{NODES}/w3").get("spec", {}).get("podCIDR"))
+        subnet = until(
+            "w3 has a subnet", lambda: cluster.api.get(f"{NODES}/w3").get("spec", {}).get("podCIDR"), holds=bool
+        )
         assert subnet == "10.80.2.0/24"
