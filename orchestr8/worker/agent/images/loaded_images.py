@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.images.loaded_image import FAILED, FETCHING, LOADED, ImageBlob, LoadedImage, LoadedOn
 from orchestr8.api.images.names import normalize
 from orchestr8.error_boundary import raising
@@ -48,6 +49,7 @@ _REMOVAL_SECONDS, _POLL_SECONDS = 30.0, 0.1
 _LOST_ROLLBACKS_KEPT = 100
 _IDLE_TIMEOUT_SECONDS = 30.0  # the longest wait for more data of a blob
 _ORPHAN_SECONDS = 3600.0  # blobs that never became part of an image are removed after this time
+_UNDO_SECONDS = 86_400  # how long the blobs of an image stay after a restore of the cluster has removed it
 
 
 class LoadedRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +58,8 @@ class LoadedRecord(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]
     digests: tuple[str, ...]
     is_private: bool = False
+    seen_revision: int = 0  # the image existed at this revision, which is recent enough to reveal a restore's jump
+    kept_until: float = 0  # a Unix time
 
 
 class _Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,9 +143,11 @@ class LoadedImages:
         self._publish_private_names()
         while True:
             settled = await self._sync_images()
-            assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
+            current = self._context.assignments()
+            assigned = {image.metadata.name: image for image in current.loaded_images()}
             async with self._removing:
-                settled = await self._remove_deleted(assigned) and settled
+                settled = await self._remove_deleted(assigned, current.revision) and settled
+                await self._mark_seen(assigned, current.revision)
             await self._remove_orphaned_blobs(assigned)
             with trio.move_on_after(_RESYNC_SECONDS if settled else _RETRY_SECONDS):
                 await self._woken.wait()
@@ -215,7 +221,7 @@ class LoadedImages:
         record = LoadedRecord(
             names=image.spec.normalized_names, digests=digests, is_private=image.namespaces is not None
         )
-        same = before == record
+        same = before is not None and msgspec.structs.replace(before, seen_revision=0) == record
         if same and (name in self._checked or await self._is_in_runtime(image)):
             self._checked.add(name)
             return
@@ -292,12 +298,22 @@ class LoadedImages:
 
     # -- removal --------------------------------------------------------------------------------------
 
-    async def _remove_deleted(self, assigned: Mapping[str, LoadedImage]) -> bool:
+    async def _mark_seen(self, assigned: Mapping[str, LoadedImage], revision: int) -> None:
+        cutoff = revision - limits.RESTORE_REVISIONS // 10
+        if stale := [name for name, each in self._records.items() if name in assigned and each.seen_revision < cutoff]:
+            for name in stale:
+                self._records[name] = msgspec.structs.replace(self._records[name], seen_revision=revision)
+            with contextlib.suppress(Orchestr8Error):  # an older revision only keeps blobs for longer
+                await self._save()
+
+    async def _remove_deleted(self, assigned: Mapping[str, LoadedImage], revision: int) -> bool:
         """Remove the images whose deletion a master confirms. Return whether a master responded.
 
-        An image that a container still uses is kept and retried later.
+        An image that a container still uses is kept and retried later. If a restore has removed the image, its blobs
+        stay for a while, because they may be the only copy and the user may undo the restore.
         """
-        unassigned = [name for name in self._records if name not in assigned]
+        now = self._context.clock.now().timestamp()
+        unassigned = [name for name, each in self._records.items() if name not in assigned and each.kept_until <= now]
         if not unassigned:
             return True
         try:
@@ -313,6 +329,8 @@ class LoadedImages:
                 ]
                 if all(removed):
                     del self._records[name]
+                    if record.names and revision - record.seen_revision >= limits.RESTORE_REVISIONS:
+                        self._records[name] = msgspec.structs.replace(record, names=(), kept_until=now + _UNDO_SECONDS)
                     self._loaded.pop(name, None)
                     self._checked.discard(name)
                     await self._remove_unneeded_blobs(record.digests, assigned)  # a full disk would fail the save

@@ -13,6 +13,7 @@ import msgspec
 import trio
 from trio.testing import MockClock
 
+from orchestr8 import limits
 from orchestr8.api.cluster.image_settings import ImageSettings
 from orchestr8.api.images.loaded_image import (
     FAILED,
@@ -199,6 +200,46 @@ async def test_image_is_removed_only_after_a_master_confirms(autojump_clock: Moc
         assert NAME in w.runtime.images.here and w.host.blobs.wholes
         nodes.gone = ["image-1"]
         await w.cluster.until(lambda: NAME not in w.runtime.images.here and not w.host.blobs.wholes)
+
+
+async def remove_by_restore(w: World, nodes: Nodes) -> None:
+    w.cluster.put(loaded())
+    await w.start_agent()
+    await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
+    w.runtime.images.add(NAME)
+    nodes.gone = ["image-1"]
+    w.cluster.revision += limits.RESTORE_REVISIONS
+    w.cluster.remove(loaded())
+    await w.cluster.until(lambda: NAME not in w.runtime.images.here)
+
+
+async def test_undoing_a_restore_loads_a_later_image_from_its_blobs(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        await remove_by_restore(w, nodes)
+        await w.kill_agent()
+        await trio.sleep(23 * 3600)
+        await w.start_agent()
+        beats = len(w.cluster.heartbeats)
+        await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 5)
+        w.cluster.revision += limits.RESTORE_REVISIONS
+        w.cluster.put(loaded())
+        await w.cluster.until(lambda: len(w.runtime.images.loaded) == 2 and len(nodes.reported) == 2)
+        assert len(nodes.sent) == len(PARTS)
+        w.cluster.remove(loaded())  # an ordinary deletion frees the space at once, despite the earlier restores
+        with trio.fail_after(10):
+            await w.cluster.until(lambda: not w.host.blobs.wholes)
+
+
+async def test_blobs_of_an_image_that_a_restore_removed_expire_after_a_day(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        await remove_by_restore(w, with_nodes(w))
+        await w.kill_agent()
+        await trio.sleep(24 * 3600)
+        assert set(w.host.blobs.wholes) == set(PARTS)
+        await w.start_agent()
+        with trio.fail_after(10):
+            await w.cluster.until(lambda: not w.host.blobs.wholes)
 
 
 async def test_blobs_being_uploaded_again_survive_removal_of_their_image(
