@@ -124,7 +124,8 @@ def _show(response: dict[str, Any]) -> None:
     listed = [each for each in nodes if len(nodes) <= _LISTED_NODES or not (each["ready"] and each["schedulable"])]
     if listed:
         echo()
-        output.TextTable(["Node", "Status", "Pod addresses", "CPU", "Memory", "Version"]).show(
+        heading = "Status" if response.get("quorum") else "Last known status"  # only a leader updates it
+        output.TextTable(["Node", heading, "Pod addresses", "CPU", "Memory", "Version"]).show(
             [
                 each["name"],
                 ("Ready" if each["ready"] else "NotReady") + ("" if each["schedulable"] else ",SchedulingDisabled"),

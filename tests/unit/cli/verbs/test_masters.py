@@ -115,6 +115,13 @@ def test_status_check_reports_health_in_its_exit_code(cli, api, answer, exit_cod
     assert cli("status --check").exit_code == exit_code
 
 
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_status_marks_the_state_of_nodes_as_stale_without_a_quorum(cli, api, has_quorum):
+    node = {"name": "w1", "ready": True, "schedulable": True, "podCIDR": "10.244.0.0/24", "version": "v0.3.0"}
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], "quorum": has_quorum, "nodes": [node]})
+    assert ("LAST KNOWN STATUS" in cli("status").stdout) != has_quorum
+
+
 def test_status_reports_diverged_masters_as_damaged(cli, api):
     alarm = "the state of m3 differs from the majority's"
     api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], "quorum": True, "alarms": [alarm]})
