@@ -5,7 +5,7 @@ Usage: ``python tests/bench/bench_scheduler.py [--nodes 5000] [--output FILE]``.
 Runs only ``schedule`` (no store, no commit) on one core. On 5,000 nodes it schedules pods in 1 family, in 100 families
 (with and without preferred anti-affinity), and pods that are all different. It also schedules one pod on 50 nodes. The
 baseline, from the same run, uses no families and checks every node for every pod. The standard deviation of the nodes'
-CPU usage shows the effect on placement quality. For results, see docs/development/benchmarks.md.
+CPU usage shows the effect on placement quality.
 """
 
 from __future__ import annotations

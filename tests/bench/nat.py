@@ -4,7 +4,7 @@
 
 The direct path leads from a home to the rented host, and the relayed path through it to another home. The plain
 tunnels use the same routers, WireGuard implementation and MTU. The two take turns going first, and the ratio is the
-median of the rounds' ratios.
+median of the rounds' ratios. Both sides may be limited by wireguard-go; with kernel WireGuard, the ratio may be lower.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Compare orchestr8 with Docker Swarm and Nomad, each on five fresh lab hosts.
 
 Requires root and an otherwise idle machine. The results are saved after each part. ``python -m tests.bench.page``
-turns them into the table and chart of docs/development/benchmarks.md, which also describes the method.
+turns them into the table and chart of docs/development/benchmarks.md. __init__.py describes the method.
 """
 
 from __future__ import annotations

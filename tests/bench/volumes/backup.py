@@ -1,7 +1,8 @@
 """``python -m tests.bench.volumes.backup``: a node's backup beside plain restic on the same data.
 
 Prints the median times of a first and an unchanged backup to a directory, and the peak memory of the process that runs
-the node's backup service, for a volume of the given size and for one a tenth as large.
+the node's backup service, for a volume of the given size and for one a tenth as large. The first backup includes
+`restic init`. The service also walks the files, and ends with `restic check`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Check that a database which fills 90% of a ``disk`` claim survives ten times its size in updates. It needs root.
 
 python -m tests.bench.volumes.capacity [--directory DIRECTORY] [--mib N] [--rounds N] [--row-bytes N] [--released]
+
+SQLite overwrites random rows without `fsync`, and an automatic snapshot precedes each round.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""``python -m tests.vm.replicated.bench``: the speed, memory and failover time of replicated volumes, in one run."""
+"""``python -m tests.vm.replicated.bench``: the speed, memory and failover time of replicated volumes, in one run.
+
+The comparison is DRBD configured by hand on the same VMs, with protocol C, btrfs, loop files and the same WireGuard
+link. Both are written from the host with `dd`, in alternating rounds. Emulation limits the speeds and rounds vary
+widely, so only the median of the rounds' ratios is meaningful. Memory is the change in the whole VM's available memory,
+with idle volumes and empty caches.
+"""
 
 from __future__ import annotations
 
