@@ -89,7 +89,7 @@ class HttpsSite:
                     hint = obstacle.hint or f"orchestr8 why ingress/{ingress} -n {self._cluster.namespace}"
                     message = f"{report['url']} is not served: {obstacle.text}"
                     raise Failure(message, hint, TIMED_OUT if now >= deadline else FAILED)
-                progress.update(obstacle.text)
+                progress.update(f"waiting for the site: {obstacle.text}")
                 self._cluster.clock.sleep(_POLL_SECONDS)
         return report
 

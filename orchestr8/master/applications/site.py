@@ -87,7 +87,7 @@ class ReleaseSites:
                 previous, since = obstacle, trio.current_time()
             if obstacle is None or session.is_overdue or trio.current_time() >= since + obstacle.patience_seconds:
                 break
-            await session.pause(obstacle.text, 1.0 if error else _POLL_SECONDS)
+            await session.pause(f"waiting for the site: {obstacle.text}", 1.0 if error else _POLL_SECONDS)
         if obstacle is not None and not error:
             hint = obstacle.hint or f"orchestr8 why ingress/{self._ingress} -n {session.namespace}"
             reason = TIMED_OUT if session.is_overdue else WORK_FAILED
