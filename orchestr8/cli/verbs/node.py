@@ -159,7 +159,7 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
     copies = [each for each in list_replicated_volumes(cluster) if item.name in each.record.nodes]
     surviving = {each.label for each in copies if each.survives_without(item.name)}
     if not force and (claims := [each for each in _claims_on(cluster, document) if each not in surviving]):
-        hint = "move them first (orchestr8 volume move CLAIM -n NAMESPACE --to NODE), or abandon them with --force"
+        hint = "move them first (orchestr8 volume move --help), or abandon them with --force"
         if set(claims) <= {each.label for each in copies}:
             hint = "wait until they are Protected (orchestr8 volume list), or abandon them with --force"
         if not document_is_ready(document):

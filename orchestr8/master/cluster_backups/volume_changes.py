@@ -35,7 +35,7 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
             lines.append(
                 f"{subject} is on {node_of(volume)}, but the backup places it on {node_of(then[name])}: its current "
                 f"data stays on {node_of(volume)}; to keep using it, first move it back with "
-                f"`orchestr8 volume move {claim_arguments(volume)} --to {node_of(then[name])}`"
+                f"`orchestr8 volume move {claim_arguments(volume)} --to {node_of(then[name])} --stop-pods`"
             )
     return lines + [
         f"{_claim(volume)} was deleted after the backup: its data is not part of the backup; look for it with "

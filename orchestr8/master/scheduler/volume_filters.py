@@ -54,7 +54,8 @@ class VolumeNodeAffinityFilter:
         if self.passes(requirements, node):
             return (FilterResult("volumes", True),)
         if not all(any(term_matches(term, node) for term in terms) for terms in requirements.volumes.volume_node_terms):
-            remedy = f"the pod's data were on {node.name} (orchestr8 volume move CLAIM -n NAMESPACE --to {node.name})"
+            command = f"orchestr8 volume move CLAIM -n NAMESPACE --to {node.name} --stop-pods"
+            remedy = f"the pod's data were on {node.name} ({command})"
             return (FilterResult("volumes", False, "elsewhere", "node(s) had volume node affinity conflict", remedy),)
         if all(_has_existing(each, node) or _can_provision(each, node) for each in requirements.volumes.unbound_claims):
             remedy = f"the storage class had capacity for {node.name} (kubectl get csistoragecapacities -A)"

@@ -143,13 +143,13 @@ def pods_using(view: View, volumes: Iterable[PersistentVolume]) -> list[Pod]:
     return [pod for pod in pods.values() if not is_mount_pod(pod)]
 
 
-def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:
+def check_unused(view: View, volumes: Sequence[PersistentVolume], alternative: str = "") -> None:
     """Raise Conflict, naming the pods that use the volumes, if there are any."""
     for volume in volumes:
         if (pods := pods_using(view, (volume,))) and volume.spec.claim_ref is not None:
             raise Conflict(
                 f'persistentvolumeclaim "{volume.spec.claim_ref.name}" is in use by {_names(pods)}: stop the workload '
-                "first, for example with `kubectl scale --replicas=0`, and start it again afterwards"
+                f"first, for example with `kubectl scale --replicas=0`, and start it again afterwards{alternative}"
             )
 
 

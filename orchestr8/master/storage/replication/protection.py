@@ -118,8 +118,8 @@ def _conversion(view: View, bound: BoundClaim) -> Destination:
     if not is_replicated_class(view.get(StorageClass, "", REPLICATED_CLASS)):
         raise BadRequest(
             f'"{bound.claim.metadata.name}" must first be converted, but storageclass "{REPLICATED_CLASS}" is missing '
-            "or keeps only one copy: run "
-            f"`orchestr8 volume move {claim_arguments(bound.volume)} --class {storage.DISK_CLASS}`, then try again"
+            "or keeps only one copy: try again after "
+            f"`orchestr8 volume move {claim_arguments(bound.volume)} --class {storage.DISK_CLASS} --stop-pods`"
         )
     return placement.move_destination(view, bound, bound.node.metadata.name, REPLICATED_CLASS)
 

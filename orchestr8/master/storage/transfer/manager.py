@@ -263,7 +263,8 @@ class VolumeDataManager:
                 if self._check_restart is not None:
                     await self._check_restart(volume, to)
             elif stop_pods is not None:
-                lock_steps.check_unused(self._store.view(), (volume,))
+                alternative = "" if operation == "restore" else ", or add --stop-pods"
+                lock_steps.check_unused(self._store.view(), (volume,), alternative)
 
         async def work(mark: str) -> T:
             async def free_volume(*, to_switch: bool = True) -> None:

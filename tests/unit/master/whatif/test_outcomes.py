@@ -94,7 +94,7 @@ async def test_drain_reports_local_data_and_jobs(live, autojump_clock):
     outcome = await live.whatif("drain", nodes=["w1"])
     assert fates(outcome) == [("cache", "moves", "w2"), ("db", "waits", ""), ("job", "moves", "w2")]
     assert outcome["pods"][0]["remedies"] == [
-        "the pod's data were on w2 (orchestr8 volume move CLAIM -n NAMESPACE --to w2)"
+        "the pod's data were on w2 (orchestr8 volume move CLAIM -n NAMESPACE --to w2 --stop-pods)"
     ]
     assert outcome["pods"][0]["reason"].endswith(
         "1 node(s) had volume node affinity conflict, 1 node(s) were unschedulable."
