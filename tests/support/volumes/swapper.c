@@ -14,9 +14,10 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
-enum { PAUSE_MICROSECONDS = 2000, SWAPPED_ROUNDS = 500 };
+enum { PAUSE_MICROSECONDS = 2000, PAUSE_PER_CPU_TIME = 10, SWAPPED_ROUNDS = 500 };
 static const char LEASED[] = "/data/leased";
 static const char *const FILES[] = {"/data/leased/first", "/data/leased/second"};
 static volatile sig_atomic_t is_opened, is_stopping;
@@ -35,6 +36,13 @@ static void swap(const char *path, const char *target) {
   }
 }
 
+/* Kernel threads do most of the work of NFS, outside the pod's share of the CPU. At a fixed rate, they starve an
+ * emulated VM. */
+static void pause_after_round(clock_t started) {
+  long microseconds = PAUSE_PER_CPU_TIME * (clock() - started);
+  usleep(microseconds > PAUSE_MICROSECONDS ? microseconds : PAUSE_MICROSECONDS);
+}
+
 int main(int count, char **arguments) {
   const char *target = arguments[1];
   int leases[2], swapped_rounds = 0;
@@ -42,7 +50,8 @@ int main(int count, char **arguments) {
   signal(SIGTERM, on_signal);
   setlinebuf(stdout);
   for (int each = 0; each < 2; each++) leases[each] = open(FILES[each], O_RDWR);
-  for (int round = 0; !is_stopping; round++, usleep(PAUSE_MICROSECONDS)) {
+  for (int round = 0; !is_stopping; round++) {
+    clock_t started = clock();
     if (swapped_rounds) {
       if (!--swapped_rounds) swap(LEASED, target);
     } else if (is_opened) {
@@ -61,6 +70,7 @@ int main(int count, char **arguments) {
       for (size_t each = 0; each < found.gl_pathc; each++) swap(found.gl_pathv[each], target);
       globfree(&found);
     }
+    pause_after_round(started);
   }
   if (swapped_rounds) swap(LEASED, target);
   return 0;
