@@ -222,7 +222,7 @@ async def test_pod_scheduled_just_before_the_hold_aborts_the_move(autojump_clock
         ground.store.put(pod("user", "data", on="w1", phase="Running"))
 
     ground.store.before_apply = slips_in
-    with pytest.raises(Conflict, match="in use by user.* or add --stop-pods"):
+    with pytest.raises(Conflict, match=r"in use by user.* or add --stop-pods"):
         await ground.move()
     assert ground.is_as_it_was()
 
