@@ -21,6 +21,7 @@ from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
 from tests.cluster.lab import Host, Lab
 
 _STATUS = "/orchestr8/v1/status"
+_TOKENS_NAMESPACE = f"/api/v1/namespaces/{join_tokens.NAMESPACE}"
 
 
 class Orchestr8Driver(Driver):
@@ -41,7 +42,7 @@ class Orchestr8Driver(Driver):
         run_on_each(list(lines), lambda master: self._cluster.join_and_start(master.name, lines[master]))
         first = self.masters[0]
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
-        until("the masters have a quorum", lambda: self.request("GET", NODES), holds=bool)
+        until("a leader has created the tokens' namespace", lambda: self.request("GET", _TOKENS_NAMESPACE), holds=bool)
         line = f"orchestr8 join {first.ip}:{RPC_PORT} {self._create_token()}"
         run_on_each(self.workers, lambda worker: self._cluster.join_and_start(worker.name, line))
 
@@ -50,9 +51,7 @@ class Orchestr8Driver(Driver):
         token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(access.load([self._cluster.kubeconfig]).ca_pem))
         expires = dt.datetime.now(dt.UTC) + join_tokens.WORKER_TTL
         secret = join_tokens.stored(token, role="worker", uses=len(self.workers), expires=expires)
-        self.request(
-            "POST", f"/api/v1/namespaces/{join_tokens.NAMESPACE}/secrets", json.loads(canonical.encode(secret))
-        )
+        self.request("POST", f"{_TOKENS_NAMESPACE}/secrets", json.loads(canonical.encode(secret)))
         return token.text()
 
     def restart(self, host: Host) -> None:
