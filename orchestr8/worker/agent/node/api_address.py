@@ -5,6 +5,7 @@ The node checks the masters itself, because the cluster's list of API endpoints 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
@@ -20,8 +21,8 @@ from orchestr8.worker.network import families
 from orchestr8.worker.network.base import Backend, ProxyPort
 from orchestr8.worker.network.services.endpoints import is_unicast
 
-_CHECK_SECONDS = 1.0
-_CHECK_TIMEOUT_SECONDS = 1.0
+_CHECK_SECONDS_MIN, _CHECK_SECONDS_MAX = 1, 4
+_RESPONSE_TIMES_PER_CHECK = 5
 
 
 class Forwarding(msgspec.Struct, frozen=True):
@@ -57,6 +58,16 @@ def choose_master(readiness: Mapping[str, bool], current: str, node_ips: Collect
     return max(sorted(readiness), key=lambda ip: (readiness[ip], ip in node_ips, ip == current), default=current)
 
 
+def check_seconds(response_seconds: Iterable[float]) -> int:
+    """Return the period and timeout of the checks, given the response times of the last one.
+
+    If even the fastest response is slow, this node is probably overloaded. A short timeout would then add to the load,
+    with abandoned TLS handshakes and a new master after each.
+    """
+    wanted = math.ceil(_RESPONSE_TIMES_PER_CHECK * min(response_seconds, default=_CHECK_SECONDS_MAX))
+    return min(max(wanted, _CHECK_SECONDS_MIN), _CHECK_SECONDS_MAX)
+
+
 class ApiForwarder:
     """Tracks the master to which new connections are forwarded, and calls ``on_change`` when it changes."""
 
@@ -66,6 +77,8 @@ class ApiForwarder:
         self._forwarding: Forwarding | None = None
         self._master = ""
         self._assigned = Wakeup()
+        self._check_seconds = _CHECK_SECONDS_MIN
+        self._response_seconds: list[float] = []  # of the current round
 
     def update(self, forwarding: Forwarding | None) -> tuple[ProxyPort, ...]:
         """Set the desired forwarding, and return the ports to translate for it."""
@@ -97,8 +110,9 @@ class ApiForwarder:
         while True:
             await self._assigned.wait()
             while (forwarding := self._forwarding) is not None:
-                due = next_tick(_CHECK_SECONDS)
+                due, self._response_seconds = next_tick(self._check_seconds), []
                 await self._select_master(forwarding)
+                self._check_seconds = check_seconds(self._response_seconds)
                 await trio.sleep_until(due)
 
     async def _select_master(self, forwarding: Forwarding) -> None:
@@ -119,9 +133,11 @@ class ApiForwarder:
         readiness: dict[str, bool] = {}
 
         async def check(ip: str) -> None:
-            with trio.move_on_after(_CHECK_TIMEOUT_SECONDS), suppress(ProbeFailed):
+            started = trio.current_time()
+            with trio.move_on_after(self._check_seconds), suppress(ProbeFailed):
                 status, _ = await self._host.http_get(HttpRequest(scheme="https", host=ip, port=port, path="/readyz"))
                 readiness[ip] = status == 200
+                self._response_seconds.append(trio.current_time() - started)
 
         async with trio.open_nursery() as nursery:
             for ip in masters:

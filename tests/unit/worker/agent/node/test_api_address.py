@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+
 import trio
 
 from orchestr8.worker.agent.node.api_address import ApiForwarder, Forwarding
@@ -14,12 +16,13 @@ class Masters:
     """Masters that respond with the given statuses. The others hang."""
 
     def __init__(self):
-        self.statuses, self.requests = {}, 0
+        self.statuses, self.requests, self.delays = {}, 0, itertools.repeat(0)
 
     async def http_get(self, request):
         self.requests += 1
         if request.host not in self.statuses:
             await trio.sleep_forever()
+        await trio.sleep(next(self.delays))
         return self.statuses[request.host], ""
 
 
@@ -45,3 +48,19 @@ async def test_forwarding_follows_the_health_of_the_masters(autojump_clock, nurs
     masters.requests = 0
     await trio.sleep(60)
     assert masters.requests == 0
+
+
+async def test_an_overloaded_node_checks_less_often_and_keeps_its_master(autojump_clock, nursery):
+    masters, changes = Masters(), []
+    masters.statuses, masters.delays = {SECOND: 200, THIRD: 200}, itertools.cycle((0.8, 1.5))
+    forwarder = ApiForwarder(masters, lambda: changes.append(trio.current_time()))
+    nursery.start_soon(forwarder.run)
+    forwarder.update(Forwarding("10.0.0.100", 6443, dict.fromkeys((SECOND, THIRD), 7443), (LOCAL,)))
+    await trio.sleep(59)
+    assert (changes, masters.requests) == ([], 16)
+
+    masters.delays = itertools.repeat(0.01)
+    await trio.sleep_until(69.5)
+    del masters.statuses[SECOND]
+    await trio.sleep(2)
+    assert changes == [71.01]
