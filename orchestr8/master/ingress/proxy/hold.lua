@@ -4,7 +4,8 @@
 -- Each thread has its own copy of this script, because HAProxy 2.6 cannot run shared and per-thread Lua for the same
 -- request. hold_map.lua maintains the map from each held Service to the limit of its queue.
 
-local POLL_MILLISECONDS = 100
+local POLL_MILLISECONDS, POLL_MILLISECONDS_MAX = 100, 1000
+local POLLS_PER_WAIT = 20 -- so polling lengthens a long wait by at most 5%
 local WAIT_SECONDS_MAX = tonumber(os.getenv("HOLD_SECONDS")) or 60
 local SPACING_MILLISECONDS = 4 -- between released requests, so that they do not overflow a new server's listen queue
 local ROOMY_BYTES = 28 * 1024 -- a longer request may have filled its buffer, which also stops HAProxy from reading
@@ -15,7 +16,7 @@ local SOCKETS_PER_MILLISECOND = 20 -- a larger snapshot is used for longer, whic
 local CLAIM_MILLISECONDS = 1000
 local snapshots, claimed_until = {}, {} -- by the path of the kernel's table of TCP sockets
 local limits = Map.new("held.map", Map._str)
-local last_held_at = {} -- when any request last found each Service held, which approximates the end of its hold
+local next_poll_at = {} -- for the head of each Service's queue
 
 local function reject(txn)
     local reply = txn:reply({ status = 503, body = "The application is restarting. Try again shortly.\n" })
@@ -119,21 +120,22 @@ local function has_disconnected(txn)
     return true
 end
 
--- A request leaves `delay` after the hold's end, so it need not check more often than that. If all requests polled at
--- the same rate, a long queue would take the CPU that the new pod needs to start.
+-- A request polls `delay` after the head of its queue, so the requests leave in order. Polling slows down as the queue
+-- grows and ages, or it would take the CPU that the new pod needs to start.
 core.register_action("hold", { "http-req" }, function(txn, address)
-    local position, deadline = txn.f:sc1_conn_cur(), now_milliseconds() + WAIT_SECONDS_MAX * 1000
-    local delay = POLL_MILLISECONDS + position * SPACING_MILLISECONDS
+    local position, arrived_at = txn.f:sc1_conn_cur(), now_milliseconds()
+    local delay, deadline = position * SPACING_MILLISECONDS, arrived_at + WAIT_SECONDS_MAX * 1000
     local limit = limits:lookup(address)
     txn:set_var("txn.is_waiting", true)
     while limit do
         local now = now_milliseconds()
-        last_held_at[address] = now
+        local pause = math.min(math.max((now - arrived_at) // POLLS_PER_WAIT, POLL_MILLISECONDS), POLL_MILLISECONDS_MAX)
+        next_poll_at[address] = math.max(next_poll_at[address] or 0, now + pause)
         if position > tonumber(limit) or now >= deadline then
             return reject(txn)
         end
-        core.msleep(math.min(delay, deadline - now))
-        local remaining = last_held_at[address] + delay - now_milliseconds()
+        core.msleep(math.min(next_poll_at[address] + delay, deadline) - now)
+        local remaining = next_poll_at[address] + delay - now_milliseconds()
         if remaining > 0 and not limits:lookup(address) then -- in HAProxy 3.0, a sleep of 0 ms never ends
             core.msleep(remaining)
         end
