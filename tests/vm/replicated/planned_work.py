@@ -21,7 +21,7 @@ from tests.vm.replicated.workload import purge_volumes
 ADDRESS = "192.0.2.100"
 DEPLOY, MOVE, UPGRADE, REBOOT = "deploy", "move the application", "upgrade", "reboot every host"
 BATCH_MILLISECONDS = 500  # a commit takes both emulated VMs about 60 ms
-_EMULATED_REQUESTS_PER_SECOND = 5  # at 50, a VM with the proxy and both pods cannot start one within a hold
+_EMULATED_REQUESTS_PER_SECOND = 1  # at 5, a VM on a 2 GHz core cannot start a pod within a hold
 _ENABLE_INGRESS = '{"spec": {"ingress": {"enabled": true}}}'
 _DRAIN_TIMEOUT = "--timeout=25m"
 
@@ -29,9 +29,16 @@ _DRAIN_TIMEOUT = "--timeout=25m"
 @contextlib.contextmanager
 def shop_in_vms(cluster: VmCluster) -> Iterator[Shop]:
     """Serve the shop at a floating address, and enter the clients' network."""
+
+    def delete_after_failure(error_type: object, *_: object) -> None:
+        if error_type is not None:  # ``space`` would keep the namespace, whose pods starve the next tests
+            print(cluster.diagnostics())
+            cluster.cli("delete", "namespace", "shop")
+
     with entered(cluster.lab.segment), contextlib.ExitStack() as cleanup:
         cleanup.callback(purge_volumes, cluster)
         shop = Shop(cluster, cleanup.enter_context(space(cluster.api, "shop")), ADDRESS)
+        cleanup.push(delete_after_failure)
         cleanup.callback(cluster.cli, "patch", "clustersettings", "cluster", "-p", '{"spec": {"ingress": null}}')
         cleanup.callback(cluster.cli, "cluster", "unset-address")
         cleanup.callback(cluster.repair)
