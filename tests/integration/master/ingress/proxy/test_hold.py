@@ -193,10 +193,11 @@ def test_held_posts_survive_a_reload_and_arrive_once_while_other_sites_are_serve
     assert sites.is_untouched("shop")
 
 
-def test_long_queue_polls_rarely_and_is_released_completely(sites):
+@pytest.mark.parametrize(("length", "age_in_polls"), [(400, 3), (20, 100)])
+def test_long_or_old_queue_polls_rarely_and_is_released_completely(sites, length, age_in_polls):
     sites.hold("shop")
-    clients = [sites.post("shop") for _ in range(400)]
-    sites.settle()
+    clients = [sites.post("shop") for _ in range(length)]
+    sites.settle(polls=age_in_polls)
     started, before = time.monotonic(), sites.count_wakeups()
     sites.settle(polls=10)
     wakeups_per_second = (sites.count_wakeups() - before) / (time.monotonic() - started)
