@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.cluster.lab.inside import entered
 from tests.cluster.space import space
 from tests.install import dist
+from tests.support.cluster.ingress.long_holds import long_holds
 from tests.support.cluster.planned_work.lab_rounds import restart_masters
 from tests.support.cluster.planned_work.shop import DATABASE_IMAGE, HOST, Shop
 from tests.support.cluster.planned_work.visitors import REQUESTS_PER_SECOND, Visitors
@@ -36,6 +37,8 @@ def shop_in_vms(cluster: VmCluster) -> Iterator[Shop]:
             cluster.cli("delete", "namespace", "shop")
 
     with entered(cluster.lab.segment), contextlib.ExitStack() as cleanup:
+        if cluster.spare.is_emulated:  # a database then needs 50-85 s to move on a 2 GHz core, even with little load
+            cleanup.enter_context(long_holds(cluster))
         cleanup.callback(purge_volumes, cluster)
         shop = Shop(cluster, cleanup.enter_context(space(cluster.api, "shop")), ADDRESS)
         cleanup.push(delete_after_failure)

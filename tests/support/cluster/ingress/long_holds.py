@@ -11,11 +11,12 @@ from tests.cluster.cluster import Cluster
 HOLD_SECONDS = 600
 _MASTER = f"""
 from orchestr8.__main__ import main
+from orchestr8.master.drain import holds as drain_holds
 from orchestr8.master.ingress import holds
 from orchestr8.master.ingress.proxy import hold
 limit, read_script = f'"HOLD_SECONDS")) or {{holds.HOLD_SECONDS_MAX}}', hold.script_text
 assert limit in read_script("hold.lua")
-holds.HOLD_SECONDS_MAX = {HOLD_SECONDS}
+holds.HOLD_SECONDS_MAX = drain_holds.HOLD_SECONDS_MAX = {HOLD_SECONDS}
 hold.script_text = lambda name: read_script(name).replace(limit, '"HOLD_SECONDS")) or {HOLD_SECONDS}')
 main()
 """
