@@ -6,6 +6,9 @@ watches (event latency and the cost of a watch), reconnects (500 clients at once
 when many exist), against (CPU time per request and watch event, interleaved with kube-apiserver), addons (the memory
 and idle CPU time of a single master with 79 CRDs and 300 watches).
 
+kube-apiserver has three etcd members, which replicate without TLS. Clients of both servers use TLS, keep-alive
+connections and a service account token.
+
 To measure one kind of request in half a minute, run ``make kubernetes-server`` once and then pass
 ``--quick --only against --rows "create pod"``. The rows are: get pod, create pod, create ConfigMap, patch pod, list 500
 pods, watch event. Any substring of a name matches.

@@ -2,6 +2,13 @@
 
 Requires root and an otherwise idle machine with two cores. `hosts` boots fifty real hosts. `nodes-N` simulates N nodes,
 and `kubernetes-N` does the same with Kubernetes' control plane. Each part takes 5 to 40 minutes.
+
+The real hosts are three masters and 47 workers, each a Debian 13 container with systemd, Podman and the binary. Each
+worker runs two pods. A step fails if a healthy node is reported down, or if one of its containers is replaced.
+
+Kubernetes runs one API server, etcd, scheduler and controller manager, with raised rate limits. Its work is not
+identical: it stores the routine events that we drop during a flood, whereas its nodes report no usage, do not watch
+each other and need no authorization.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Requires root and Debian's etcd-server. Takes about ten minutes, or under two wi
 same time, on the same disk and the loopback interface of one network namespace. Each workload alternates between them
 for five rounds. Missed targets are reported in the JSON and the table, not asserted. Parts: writes, mixes, plain (etcd
 without TLS, and masters without encryption at rest), killed, memory.
+
+One client sends 256-byte writes over the masters' internal RPC or etcd's gRPC, so the API server is not involved. Both
+clusters use mutual TLS and fsync.
 """
 
 from __future__ import annotations
