@@ -41,7 +41,7 @@ from orchestr8.util.wakeup import next_tick
 
 _SETTINGS = Key("ClusterSettings", "", NAME)
 _RETRY_SECONDS = 1.0
-_DISK_RETRY_SECONDS = 10.0
+DISK_RETRY_SECONDS = 10.0
 _RECONCILE_TIMEOUT_SECONDS = 10.0  # timeout for one reconcile, after which it is retried
 _ISOLATED_SECONDS = 3.0
 _CONTACT_SECONDS = 5.0
@@ -91,6 +91,10 @@ SYNC = RpcCall[None, MasterProgress]("pki.sync", MASTERS)  # follows a read barr
 AUTHORITIES = RpcCall[None, bytes]("pki.authorities", MASTERS)
 
 
+def describe_disk_problem(error: OSError) -> str:
+    return f"its pki directory cannot be written: {error.strerror or error}"
+
+
 class TrustKeeper:
     """Keeps this master in sync with the record. If ``storage`` is None, nothing is persisted."""
 
@@ -130,7 +134,7 @@ class TrustKeeper:
                 await storage.use_api_names(cluster_settings(self.store.view()).spec.api.hosts)
             except OSError as error:
                 get_logger().error("cannot save a certificate with the names in spec.api; will retry", why=str(error))
-                await trio.sleep(_DISK_RETRY_SECONDS)
+                await trio.sleep(DISK_RETRY_SECONDS)
             except Orchestr8Error:
                 await trio.sleep(_RETRY_SECONDS)
 
@@ -145,7 +149,7 @@ class TrustKeeper:
             except OSError as error:
                 if not self._problem:
                     get_logger().error("cannot save certificates on this disk", why=str(error))
-                self._problem = f"its pki directory cannot be written: {error.strerror or error}"
+                self._problem = describe_disk_problem(error)
             except Orchestr8Error as error:
                 get_logger().debug("certificates not synchronised yet", why=error.message)
             async with trio.open_nursery() as nursery:

@@ -19,7 +19,13 @@ from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.state import object_watch
 from orchestr8.master.trust import rotation
-from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
+from orchestr8.master.trust.keeper import (
+    DISK_RETRY_SECONDS,
+    PROGRESS,
+    MasterProgress,
+    TrustKeeper,
+    describe_disk_problem,
+)
 from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
@@ -39,7 +45,7 @@ async def run_rotations(keeper: TrustKeeper, sessions: StreamOpener) -> None:
         if running is not None and not is_idle:
             try:
                 await _round(keeper, sessions, running)
-            except (Orchestr8Error, OSError) as error:
+            except Orchestr8Error as error:
                 get_logger().warning("the CA rotation is blocked", why=str(error))
         with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
             await object_watch.wait_changed(keeper.store, trust_record.KEY, since)
@@ -92,7 +98,10 @@ async def _round(keeper: TrustKeeper, sessions: StreamOpener, running: Rotation)
         nodes = [each.name for each in behind if each.role == NODE]
         for node, answer in (await ask_nodes(sessions, nodes, PKI_TRUST, wanted, _NODE_SECONDS)).items():
             answers[Participant(NODE, node).title] = OLDER if isinstance(answer, Forbidden) else answer[:200]
+    await _record_answers(keeper, running, answers)
 
+
+async def _record_answers(keeper: TrustKeeper, running: Rotation, answers: Mapping[str, str]) -> None:
     def apply_results(stored: Record) -> Record:
         if stored.rotation is None or (stored.rotation.version, stored.rotation.new) != (running.version, running.new):
             return stored
@@ -129,4 +138,10 @@ async def _create_ca(keeper: TrustKeeper, running: Rotation) -> None:
 
     written = (await keeper.update(record_new_ca)).rotation
     if written is not None and written.new == incoming.fingerprint:
-        await keeper.adopt(before.begun(incoming, written.generation))
+        try:
+            await keeper.adopt(before.begun(incoming, written.generation))
+        except OSError as error:
+            get_logger().error("cannot save the new CA on this disk; will retry", why=str(error))
+            leader = Participant(MASTER, keeper.store.node_id)
+            await _record_answers(keeper, written, {leader.title: describe_disk_problem(error)})
+            await trio.sleep(DISK_RETRY_SECONDS)  # these writes would otherwise start the next round at once

@@ -213,6 +213,21 @@ async def test_rotation_waits_for_every_host_that_is_not_excluded(autojump_clock
         assert (await rotation_when(world, lambda each: each["finished"]))["shutOut"] == ["w2"]
 
 
+async def test_leader_with_a_full_disk_reports_it_and_retries_slowly(autojump_clock: MockClock) -> None:
+    async with world_of(3, workers=0) as world:
+        await until(lambda: any(each.leads for each in world.stores()))
+        store = next(each for each in world.stores() if each.leads)
+        keys = world.masters[store.node_id].keys
+        keys.is_full = True
+        await done(world, "POST", f"{CERTIFICATES}/rotate", {"overlapSeconds": 0})
+        await trio.sleep(15)
+        assert trust_record.read(store.view()).rotation.generation == 2
+        line = (await done(world, "GET", CERTIFICATES))["rotation"]["line"]
+        assert f"{store.node_id} (its pki directory cannot be written: No space" in line
+        keys.is_full = False
+        await rotation_when(world, lambda each: each["finished"])
+
+
 async def test_master_fetches_a_missing_key_and_a_second_rotation_succeeds(autojump_clock: MockClock) -> None:
     async with world_of(4, workers=0) as world:
         await until(lambda: world.stores()[0].view().get(ConfigMap, "kube-system", "kube-root-ca.crt"))
