@@ -15,7 +15,7 @@ import structlog
 import trio
 
 from orchestr8 import limits
-from orchestr8.errors import NotLeader, Orchestr8Error, OutcomeUnknown, TooManyRequests
+from orchestr8.errors import Conflict, NotLeader, Orchestr8Error, OutcomeUnknown, TooManyRequests
 from orchestr8.raft.core.proposals import AppliedEntry, LeadershipLost
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.log import MEMBERS_ENTRY
@@ -70,6 +70,10 @@ class MembershipManager:
                 )
             current = replica.members
             after = members.apply_change(current, change, self.replication_state())
+            own = self._transport.own_address
+            if isinstance(change, members.MoveMember) and change.name == replica.me and change.address != own:
+                # ``run`` would undo the change at once.
+                raise Conflict(f"{replica.me} is running at {own}: set master.address on it, and restart it")
             if after != current:
                 await self._commit(after)
                 _log.info("members changed", change=type(change).__name__, name=change.name)

@@ -197,9 +197,20 @@ async def test_all_addresses_can_change_at_once_through_the_settings(autojump_cl
 
 async def test_address_can_be_changed_manually(autojump_clock: MockClock) -> None:
     async with running() as cluster:
-        await cluster.stores["m2"].change_members(MoveMember("m3", "elsewhere:7443"))
-        assert cluster.stores["m2"].members().addresses["m3"] == "elsewhere:7443"
-        await cluster.propose("m3", put("a"))
+        await cluster.wait_leader()
+        asked, moved = followers(cluster)
+        await cluster.stores[asked].change_members(MoveMember(moved, "elsewhere:7443"))
+        await cluster.propose(moved, put("a"))
+        await cluster.converge()
+        assert {store.members().addresses[moved] for store in cluster.stores.values()} == {"elsewhere:7443"}
+
+
+async def test_leader_refuses_an_address_that_its_settings_would_override(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        leader = await cluster.wait_leader()
+        with pytest.raises(Conflict, match=f"{leader} is running at {leader}:7443: set master.address"):
+            await cluster.stores[followers(cluster)[0]].change_members(MoveMember(leader, "elsewhere:7443"))
+        assert cluster.stores[leader].members().addresses == cluster.members
 
 
 async def test_membership_change_is_atomic_when_the_leader_dies(autojump_clock: MockClock) -> None:
