@@ -105,6 +105,8 @@ def test_a_failure_prints_a_command_that_repeats_it_and_slow_tests_are_counted(t
     sample = Part("sample", 1, tests=(str(tmp_path / "test_sample.py"),), setup=()).quick()
     (outcome,) = Execution(tmp_path).run([replace(sample, environment={"O8_SEED": "42"})])
     assert report.count_omitted([outcome]) == 1
+    progress = outcome.log.partition("= FAILURES =")[0]
+    assert "test_random[seed 43] failed in call" in progress and "assert 'seed 43' != 'seed 43'" in progress
     (line,) = (each for each in report.describe_failure(outcome, "").splitlines() if "failed tests: " in each)
     command = shlex.split(line.partition(": ")[2])
     assert "O8_SEED=42" in command

@@ -1,9 +1,13 @@
-"""A pytest plugin that ends a run with the number of omitted slow tests, and a command that repeats failures."""
+"""A pytest plugin that reports each failure at once, and ends a run with a summary.
+
+The summary has the number of omitted slow tests, and a command that repeats the failures.
+"""
 
 from __future__ import annotations
 
 import os
 import shlex
+import textwrap
 
 import pytest
 
@@ -13,6 +17,7 @@ from tests.support.seeds import FIRST_SEED
 OMITTED = "slow tests not run: "
 REPEAT = "repeat with: "
 _REPEATED_TESTS_MAX = 10
+_ERROR_CHARACTERS_MAX = 4000
 _WITHOUT_PACKAGES = ("tests/unit/", "tests/demo/", "tests/simulation/", "tests/vm/")
 _PACKAGES_INSTALLED = ROOT / ".tmp/test-packages.done"
 _OMITTED_COUNT = pytest.StashKey[int]()
@@ -20,6 +25,25 @@ _OMITTED_COUNT = pytest.StashKey[int]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--omit-slow", action="store_true", help="leave out the tests marked slow, and count them")
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    if terminal := session.config.pluginmanager.get_plugin("terminalreporter"):
+        session.config.pluginmanager.register(FailurePrinter(terminal))
+
+
+class FailurePrinter:
+    """Pytest prints its errors only at the end, which can be an hour after a system test has failed."""
+
+    def __init__(self, terminal: pytest.TerminalReporter) -> None:
+        self._terminal = terminal
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed:
+            error = str(getattr(report.longrepr, "reprcrash", report.longrepr))[:_ERROR_CHARACTERS_MAX]
+            self._terminal.write_line(f"\n{report.nodeid} failed in {report.when}:\n{textwrap.indent(error, '    ')}")
+            self._terminal.flush()
 
 
 @pytest.hookimpl(trylast=True)
