@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 from orchestr8.master.access.operation_requests import operations_in
+from tests.fakes.images import PublishedImage
 from tests.simulation.procedures.harness import SERVER
 
 TAG = "registry.test/shop:2"
 
 
 def move(cluster, version, tag=TAG, script=SERVER):
+    _publish_pulled_digests(cluster, tag)
     cluster.push(tag, f"echo {version}; {script}")
     return f"{tag}@{cluster.world.workers['w1'].runtime.images.tags[tag]}"
+
+
+def _publish_pulled_digests(cluster, tag):
+    """A rehearsal pulls the digest that runs, which the fake registry lacks if the tag was never pushed."""
+    stores = [each.runtime.images for each in cluster.world.workers.values()]
+    for image in [each.here[tag] for each in stores if tag in each.here]:
+        for store in stores:
+            store.published.setdefault(f"{tag.rpartition(':')[0]}@{image.digest}", PublishedImage(image, (), None))
 
 
 def images(cluster, name):
