@@ -13,7 +13,10 @@ from dataclasses import dataclass
 from orchestr8.pki import ca, certificates
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
+from tests.cluster.ingress.conftest import SETTINGS
 from tests.cluster.lab import Host
+from tests.cluster.lab.lab import REGISTRY_HOST
+from tests.support.cluster.ingress.ingress import AUTHORITY
 
 _PORT, _MANAGEMENT, _DNS = 14000, 15000, 8053
 # Pebble rejects this percentage of valid nonces. An order fails after five rejections in a row, so keep it low.
@@ -85,3 +88,20 @@ def pebble(
             for process in processes:
                 process.kill()
                 process.wait()
+
+
+@contextmanager
+def acme_enabled(cluster: Cluster, *, names_are: str) -> Iterator[Authority]:
+    """Let the cluster order from Pebble. The setting ends with the server, or later tests would wait for its orders."""
+
+    def configure(acme: dict[str, str] | None) -> None:
+        change = {"spec": {"ingress": {"acme": acme}}}
+        cluster.api.request("PATCH", f"{SETTINGS}/cluster", change, media_type="application/merge-patch+json")
+
+    now = dt.datetime.now(dt.UTC)
+    with pebble(cluster, cluster.lab[REGISTRY_HOST], AUTHORITY, now, names_are=names_are) as authority:
+        configure({"directory": authority.directory, "email": "ops@example.com", "caBundle": authority.trust})
+        try:
+            yield authority
+        finally:
+            configure(None)

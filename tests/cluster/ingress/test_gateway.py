@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
 import json
 import socket
 import sys
@@ -15,12 +14,11 @@ from orchestr8.master.ingress.gateway import installation
 from orchestr8.worker.agent.host.builtin_images import EXAMPLE_IMAGE
 from tests.cluster.api import Refused, until
 from tests.cluster.ingress.asking import Asking, ask
-from tests.cluster.ingress.authority import pebble
+from tests.cluster.ingress.authority import acme_enabled
 from tests.cluster.ingress.conftest import SETTINGS, apply
-from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.cluster.manifests import pod, service
 from tests.cluster.services.conftest import POOL, use_pools
-from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
+from tests.support.cluster.ingress.ingress import ingress, wait_for_response, web
 from tests.support.cluster.ingress.visitors import DATABASE, SITE, Visitors, restart, wait_until_stored, workload
 from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
 
@@ -55,7 +53,7 @@ def gateways_on(ingress_on):
     configure(ingress_on, gateway={"enabled": True})
     until("the GatewayClass exists", classes, holds=bool)
     yield ingress_on
-    configure(ingress_on, gateway=None, loadBalancer=None, ingress={"acme": None})
+    configure(ingress_on, gateway=None, loadBalancer=None)
     until("the proxies of Gateways are gone", lambda: api.items(PODS), holds=lambda pods: not pods, seconds=40)
     for name in installed():
         api.request("DELETE", f"{DEFINITIONS}/{name}")
@@ -85,10 +83,6 @@ def to(name, *matches):
     return rule([backend(name, 80)], *matches)
 
 
-def use_authority(cluster, authority):
-    configure(cluster, ingress={"acme": {"directory": authority.directory, "caBundle": authority.trust}})
-
-
 def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, here, kubectl):
     nodes = [worker.ip for worker in gateways_on.workers]
     here(*web("a"), *web("b"), ingress("old", ("moving.lab", "/", "a")))
@@ -109,13 +103,9 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
             holds=lambda who: who[:2] == "b-",
         )
     assert not asking.failures
-    with pebble(
-        gateways_on, gateways_on.lab[REGISTRY_HOST], AUTHORITY, dt.datetime.now(dt.UTC), names_are=nodes[1]
-    ) as authority:
-        use_authority(gateways_on, authority)
+    with acme_enabled(gateways_on, names_are=nodes[1]) as authority:
         for node in nodes:
             assert wait_for_response(node, "moving.lab", WHO, trust=authority.issuer).startswith("b-")
-        configure(gateways_on, ingress={"acme": None})
     kubectl("delete", "gateway", "main")
 
 
@@ -143,13 +133,10 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
     assert [ask(worker.ip, "a.lab")[0] for worker in gateways_on.workers] == [404, 404]
     second = kubectl.out("get", "gateway", "second", "-o", "jsonpath={.status.addresses[0].value}").strip()
     assert second not in ("", address)
-    with pebble(
-        gateways_on, gateways_on.lab[REGISTRY_HOST], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second
-    ) as authority:
-        use_authority(gateways_on, authority)
+    with acme_enabled(gateways_on, names_are=second) as authority:
         assert wait_for_response(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
+        assert ask(second, "a.lab")[0] == 404  # port 80 is open only for the challenges
     kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)
-    assert ask(second, "a.lab")[0] == 404
 
 
 def test_requests_for_a_route_are_held_while_its_pod_or_database_restarts(gateways_on, here, kubectl):

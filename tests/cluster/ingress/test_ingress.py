@@ -18,10 +18,9 @@ from tests.cluster.api import Refused, until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
-from tests.cluster.ingress.authority import pebble
-from tests.cluster.ingress.conftest import SETTINGS, apply
+from tests.cluster.ingress.authority import acme_enabled
+from tests.cluster.ingress.conftest import apply
 from tests.cluster.lab.host import Host
-from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
 
 REFUSAL = 'reason="ProxyRefusedConfiguration"'
@@ -157,17 +156,7 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
 
 @pytest.mark.program("Pebble", "ran its main job", "as the ACME server: issues the certificate of an Ingress")
 def test_acme_certificate_is_stored_and_served_by_every_node(ingress_on: Cluster, kubectl: Program) -> None:
-    now = dt.datetime.now(dt.UTC)
-    with pebble(
-        ingress_on, ingress_on.lab[REGISTRY_HOST], AUTHORITY, now, names_are=ingress_on.workers[1].ip
-    ) as authority:
-        acme = {"directory": authority.directory, "email": "ops@example.com", "caBundle": authority.trust}
-        ingress_on.api.request(
-            "PATCH",
-            f"{SETTINGS}/cluster",
-            {"spec": {"ingress": {"acme": acme}}},
-            media_type="application/merge-patch+json",
-        )
+    with acme_enabled(ingress_on, names_are=ingress_on.workers[1].ip) as authority:
         tls = [{"hosts": ["acme.lab", "www.acme.lab"], "secretName": "acme-tls"}]
         apply(kubectl, *web("a"), ingress("web", ("acme.lab", "/", "a"), ("www.acme.lab", "/", "a"), tls=tls))
         for worker in ingress_on.workers:
