@@ -102,7 +102,12 @@ def test_site_returns_after_its_image_is_removed(server: Cluster, command: str) 
     if "prune" in command:  # it spares the images of running containers
         server.cli("scale", "deploy/blog", "--replicas=0")
         until("the pod is gone", lambda: server.api.items("/api/v1/namespaces/default/pods"), holds=[].__eq__)
-    server.workers[0].run(["podman", *command.split()], timeout_seconds=180)
+    until(  # Podman keeps an image if the worker has already replaced the container that was just removed
+        "Podman has removed the images",
+        lambda: server.workers[0].run(["podman", *command.split()], check=False, timeout_seconds=180),
+        holds=lambda done: done.returncode == 0,
+        seconds=180,
+    )
     server.cli("scale", "deploy/blog", "--replicas=1")
     wait_for_site(server, command)
 
