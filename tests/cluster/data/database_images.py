@@ -52,7 +52,8 @@ _MARIADB_PROGRAMS = (
     "resolveip",
 )
 # A database's pod sets its own command, so the default one serves as an application that stores each request's query.
-_SITE = """mkdir /tmp/cgi-bin; cd /tmp; cat >cgi-bin/row <<'END'
+# It exits at once if CRASH is set.
+_SITE = """test -z "$CRASH"; mkdir /tmp/cgi-bin; cd /tmp; cat >cgi-bin/row <<'END'
 #!/bin/sh
 echo; psql "$DATABASE_URL" -qc "insert into rows values ($QUERY_STRING)" && echo stored
 END

@@ -121,7 +121,7 @@ def test_deploy_during_a_move_holds_requests_or_is_undone(shop: Shop, terminals:
             shop.wait_for_step("waiting for operation move-")
         good.result()
     with shop.moving("shop", "shop-data", terminals):
-        crashing = terminals.submit(shop.deploy, "--env=VERSION=3", "--env=PATH=/missing")
+        crashing = terminals.submit(shop.deploy, "--env=VERSION=3", "--env=CRASH=1")
         shop.wait_for_step("waiting for operation move-")
     with pytest.raises(LabFailed, match=r"previous\s+release\s+is\s+running\s+again"):
         crashing.result()
