@@ -14,6 +14,7 @@ from tests.vm import parts as vm
 # A part's load is its share of the machine, in thirds of a core. Tests on real hosts mostly wait, but more than three
 # such parts on two cores would only make each test poll for longer.
 LOAD_PER_CORE = 3
+_USUAL_LOAD = 2
 _WHOLE_MACHINE = 1000
 
 _PYTEST = (".venv/bin/pytest", "-q", "-pno:cacheprovider")
@@ -38,7 +39,7 @@ class Part:
     environment: Mapping[str, str] = field(default_factory=dict)
     setup: tuple[str, ...] = _PROGRAMS
     slow_setup: tuple[str, ...] = ()
-    load: int = 2
+    load: int = _USUAL_LOAD
     niceness: int = 0
     may_be_empty: bool = False
 
@@ -57,7 +58,8 @@ class Part:
 
     def quick(self) -> Part:
         """Return the part without its slow tests, and with fewer seeds."""
-        return replace(self.with_environment(**_FEW_SEEDS), options=("--omit-slow",), slow_setup=())
+        load = min(self.load, _USUAL_LOAD)
+        return replace(self.with_environment(**_FEW_SEEDS), options=("--omit-slow",), slow_setup=(), load=load)
 
 
 def is_below(file: str, paths: tuple[str, ...]) -> bool:
@@ -110,6 +112,7 @@ SYSTEM = (
         tests=("tests/install",),
         setup=(*_PROGRAMS, "install-packages"),
         slow_setup=("previous-root", "newest-libraries"),
+        load=4,  # its slow tests send requests at a fixed rate, which overwhelms hosts that are short of CPU time
     ),
     Part("masters", 20, tests=("tests/cluster",), ignored=_OWN_CLUSTERS, marker="three_masters"),
     Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django", "starter-projects")),
