@@ -67,7 +67,7 @@ def test_only_pushes_to_one_branch_of_one_repository_deploy(lab, shell):
 def test_an_agent_stays_in_its_namespace_and_its_deletions_are_rewound(shell):
     shell(f"{CREATE_TOKEN}orchestr8 exec -n shop deploy/shop -- sh -c 'echo order > /data/orders'")
     shell.write_application("v3")
-    shell("orchestr8 deploy . -n shop")  # takes a snapshot, without a wait of five minutes
+    shell("orchestr8 deploy . -n shop --name shop")  # takes a snapshot, without a wait of five minutes
     write_kubeconfig(shell, "agent.kubeconfig", {"tokenFile": "agent.token"})
     agent, now = "orchestr8 --kubeconfig agent.kubeconfig", "date -u +%FT%TZ"
     before = until("the next second begins", lambda: shell(now), holds=shell(now).__ne__).strip()
