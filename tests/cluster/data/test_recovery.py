@@ -8,6 +8,7 @@ import math
 import os
 import random
 import re
+from collections.abc import Iterator
 
 import pytest
 
@@ -20,6 +21,7 @@ from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.cluster.data.databases import Databases
 from tests.cluster.space import Space
+from tests.cluster.space import space as new_space
 from tests.cluster.volumes.objects import events, host, node_of, volume_of
 from tests.support.backup.servers import Garage
 
@@ -96,6 +98,13 @@ def read_rows(database: Databases) -> list[int]:
 
 def text_of(second: int) -> str:
     return dt.datetime.fromtimestamp(second, dt.timezone(dt.timedelta(hours=2))).isoformat(" ")
+
+
+@pytest.fixture
+def space(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
+    """Yield a namespace for each test, because `database create` refuses a name whose data is in the trash."""
+    with new_space(cluster.api, f"recovery-{request.node.name.split('_')[1]}") as namespace:
+        yield namespace
 
 
 @pytest.mark.usefixtures("s3")
