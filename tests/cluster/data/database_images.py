@@ -52,12 +52,14 @@ _MARIADB_PROGRAMS = (
     "resolveip",
 )
 # A database's pod sets its own command, so the default one serves as an application that stores each request's query.
-# It exits at once if CRASH is set.
+# It exits at once if CRASH is set. It finishes its open requests on SIGTERM, because a burst of held requests can take
+# longer than the proxy waits for them.
 _SITE = """test -z "$CRASH"; mkdir /tmp/cgi-bin; cd /tmp; cat >cgi-bin/row <<'END'
 #!/bin/sh
 echo; psql "$DATABASE_URL" -qc "insert into rows values ($QUERY_STRING)" && echo stored
 END
-chmod +x cgi-bin/row; trap exit TERM; httpd -f -p 8080 & wait"""
+stop() { while netstat -tn | awk '$4 ~ /:8080$/' | grep -q ESTABLISHED; do sleep 0.1; done; exit 0; }
+chmod +x cgi-bin/row; trap stop TERM; httpd -f -p 8080 & wait"""
 OLD_POSTGRES = max(int(path.name) for path in Path("/usr/lib/postgresql").iterdir())  # Debian's
 NEW_POSTGRES = 18  # conda-forge's
 
