@@ -28,7 +28,7 @@ from tests.support.isolation import IsolationError, isolate
 from tests.support.seeds import FIRST_SEED
 
 pytest.register_assert_rewrite("tests.support.cluster", "tests.support.volumes.swapping")
-pytest_plugins = ["tests.support.cpu_report", "tests.support.run_summary"]
+pytest_plugins = ["tests.support.cpu_report", "tests.support.interrupts", "tests.support.run_summary"]
 collect_ignore = ["vm"]  # these run only when selected explicitly: make test-vm
 
 settings.register_profile(

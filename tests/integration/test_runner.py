@@ -42,6 +42,17 @@ def test_random(case):
 def test_slow():
     pass
 """
+INTERRUPTED_SAMPLE = """\
+import signal, trio
+
+async def test_interrupted():
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    async with trio.open_nursery():
+        signal.raise_signal(signal.SIGINT)
+
+def test_next():
+    pass
+"""
 
 
 @pytest.fixture
@@ -112,6 +123,13 @@ def test_a_failure_prints_a_command_that_repeats_it_and_slow_tests_are_counted(t
     assert "O8_SEED=42" in command
     again = subprocess.run(["env", *command], cwd=ROOT, capture_output=True, text=True)
     assert "test_random[seed 43]" in again.stdout and " 1 failed" in again.stdout.splitlines()[-1]
+
+
+def test_an_interrupt_in_a_nursery_ends_the_run(tmp_path):
+    (tmp_path / "test_sample.py").write_text(INTERRUPTED_SAMPLE)
+    command = [sys.executable, "-m", "pytest", "-ptests.support.interrupts", "-otrio_mode=true", tmp_path]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == pytest.ExitCode.INTERRUPTED and "no tests ran" in done.stdout
 
 
 def test_the_workflow_can_list_the_parts_without_any_library():
