@@ -97,7 +97,7 @@ DEMO = Part("demo", 2, tests=("tests/demo",), setup=("venv", "packages"))
 # lower priority. Only the simulations have no deadlines in real time, so only they can have the lowest. The fault
 # tests have the highest, because they count elections, and a master that waits a second for the CPU causes one.
 SYSTEM = (
-    Part("simulation", 25, tests=("tests/simulation",), setup=("venv", "packages"), load=0, niceness=19),
+    Part("simulation", 45, tests=("tests/simulation",), setup=("venv", "packages"), load=0, niceness=19),
     Part("integration", 30, tests=("tests/integration",), niceness=5),
     Part(
         "cluster",
