@@ -85,6 +85,16 @@ def test_a_power_cut_ends_every_process_of_that_host_and_no_other(lab: Lab) -> N
     elsewhere.wait(timeout=30)
 
 
+def test_a_host_keeps_its_mac_address_after_a_power_cut(lab: Lab) -> None:
+    def mac(host: str) -> str:
+        return lab[host].run(["ip", "-brief", "link", "show", "eth0"]).stdout.split()[2]
+
+    before = mac("w1")
+    lab["w1"].power_off()
+    lab["w1"].boot()
+    assert mac("w1") == before != mac("w2")
+
+
 def test_signals_reach_the_command_and_its_exit_code_comes_back(lab: Lab) -> None:
     script = "trap 'exit 7' TERM; echo up; while :; do sleep 0.01; done"
     process = lab["w1"].popen(["sh", "-c", script], stdout=subprocess.PIPE)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import ipaddress
 import subprocess
 from collections import Counter
 
 PREFIX = "10.77.0"
-_BRIDGE_MAC = "02:00:0a:4d:00:01"
+_BRIDGE_IP = f"{PREFIX}.1"
 
 
 class LabFailed(Exception):
@@ -25,8 +26,8 @@ class Segment:
         # Give the bridge a fixed MAC address. Otherwise it takes the lowest of its ports' addresses and changes it when
         # that host powers off, which the other hosts notice only after an ARP timeout.
         bridge = (
-            f"link add br0 address {_BRIDGE_MAC} type bridge",
-            f"addr add {PREFIX}.1/24 dev br0",
+            f"link add br0 address {_mac(_BRIDGE_IP)} type bridge",
+            f"addr add {_BRIDGE_IP}/24 dev br0",
             "link set br0 up",
         )
         _ip(self.netns, "link set lo up", *bridge)
@@ -36,7 +37,10 @@ class Segment:
         self._boots[host] += 1
         port = self._port(host)
         run("ip", "netns", "add", netns)
-        _ip(self.netns, f"link add {port} type veth peer name eth0 netns {netns}", f"link set {port} master br0 up")
+        # Keep the MAC address across boots, as real hardware does. A peer ignores a new one for a second after each
+        # change to its ARP entry, and then loses packets until the entry expires.
+        cable = f"link add {port} type veth peer name eth0 address {_mac(ip)} netns {netns}"
+        _ip(self.netns, cable, f"link set {port} master br0 up")
         # Add a link-local address that is usable immediately. The kernel's own address is tentative for up to two
         # seconds, during which IPv6 neighbour discovery fails.
         local = f"addr add fe80::{ip.rpartition('.')[2]}/64 dev eth0 nodad"
@@ -61,6 +65,10 @@ def run(*argv: str, stdin: str | None = None) -> str:
     if done.returncode != 0:
         raise LabFailed(f"`{' '.join(argv)}` ended with {done.returncode}: {done.stderr.strip()}\n{stdin or ''}")
     return done.stdout
+
+
+def _mac(ip: str) -> str:
+    return f"02:00:{ipaddress.IPv4Address(ip).packed.hex(':')}"
 
 
 def _ip(netns: str, *lines: str) -> None:
