@@ -70,6 +70,11 @@ def _cluster(*directories: str) -> tuple[str, ...]:
     return tuple(f"tests/cluster/{each}" for each in directories)
 
 
+def _simulation(name: str, path: str, ignored: tuple[str, ...] = ()) -> Part:
+    """The simulations get most of their CPU time after the other parts have ended, so each core needs one."""
+    return Part(name, 45, tests=(path,), ignored=ignored, setup=("venv", "packages"), load=0, niceness=19)
+
+
 def _vm(name: str, minutes: int, *parts: str, load: int = LOAD_PER_CORE) -> Part:
     only = f"ONLY={','.join(parts)}"
     return Part(f"vm-{name}", minutes, make=("test-vm", only), setup=("vm-images", only), load=load)
@@ -87,6 +92,7 @@ def _debian(release: str) -> Part:
 
 _FEW_SEEDS = {"O8_SEEDS": "60", "O8_STORE_SEEDS": "16", "O8_CLUSTER_SEEDS": "2"}
 _OWN_CLUSTERS = _cluster("data", "faults", "network", "plugins", "raft", "runtime")
+_PROCEDURES = "tests/simulation/procedures"
 _ONE_MASTER = "not three_masters"
 _OTHER_DEBIAN = "bookworm" if platform.freedesktop_os_release().get("VERSION_CODENAME") == "trixie" else "trixie"
 
@@ -97,7 +103,8 @@ DEMO = Part("demo", 2, tests=("tests/demo",), setup=("venv", "packages"))
 # lower priority. Only the simulations have no deadlines in real time, so only they can have the lowest. The fault
 # tests have the highest, because they count elections, and a master that waits a second for the CPU causes one.
 SYSTEM = (
-    Part("simulation", 45, tests=("tests/simulation",), setup=("venv", "packages"), load=0, niceness=19),
+    _simulation("simulation", "tests/simulation", ignored=(_PROCEDURES,)),
+    _simulation("procedures", _PROCEDURES),
     Part("integration", 30, tests=("tests/integration",), niceness=5),
     Part(
         "cluster",
