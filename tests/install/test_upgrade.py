@@ -133,6 +133,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         created.m1.type("orchestr8 example | orchestr8 apply -f - --wait")
         assert {pod["spec"]["nodeName"] for pod in created.get("get", "pods")["items"]} == {"m2", "w1"}
         created.wait_until("m1", "orchestr8 get node w2 | grep NotReady")
+        created.m1.put(dist.variant(failing_hosts=["w1"]), "/root/failing")
         yield created
 
 
@@ -142,7 +143,6 @@ def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None
     assert "not signed by a trusted key" in cluster.upgrade("/root/foreign", code=9)
     m1.put(dist.variant(dist.later(9), upgrades_from=dist.later(5)), "/root/far")
     assert f"m1, m2, m3, w1: {dist.version()} is too old for" in cluster.upgrade("file:///root/far", code=4)
-    m1.put(dist.variant(failing_hosts=["w1"]), "/root/failing")
     w1.type(_SMALL_DISK)
     assert "w1: the disk has 20 MB free" in cluster.upgrade("/root/failing", code=4)
     w1.run("umount", "--lazy", str(DIRECTORY))
