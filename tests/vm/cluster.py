@@ -36,6 +36,7 @@ RESTRICTED = {
 FOREVER = "trap 'exit 0' TERM; sleep 9999 & wait"
 
 _KUBECTL = Path(sys.executable).with_name("kubectl")
+_HANDSHAKE_TIMEOUT = "Unable to connect to the server: net/http: TLS handshake timeout"
 _CURL = ("curl", "--silent", "--noproxy", "*", "--max-time", "60")
 
 
@@ -107,7 +108,14 @@ class Cluster:
         until("the image is loaded", is_loaded)
 
     def kubectl(self, *arguments: str, input: str = "", check: bool = True) -> str:
-        return self.vm.network.run(*self._kubectl, *arguments, input=input, check=check).stdout.strip()
+        def connect() -> subprocess.CompletedProcess[str] | None:
+            """kubectl allows a handshake a fixed ten seconds, which is too short for a busy emulated VM."""
+            done = self.vm.network.run(*self._kubectl, *arguments, input=input, check=False)
+            return None if self.vm.is_emulated and _HANDSHAKE_TIMEOUT in done.stderr else done
+
+        done = until("kubectl completes its TLS handshake", connect)
+        assert not check or done.returncode == 0, f"kubectl {arguments} failed:\n{done.stdout}{done.stderr}"
+        return done.stdout.strip()
 
     def apply(self, *objects: Object) -> None:
         listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
