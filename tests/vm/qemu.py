@@ -43,6 +43,8 @@ _LONG_TIME_SLICES = (
 # Without ssse3, the kernel uses its scalar code for WireGuard's cipher. With cx16, a guest of qemu 7.2 panicked with
 # corrupt CPU flags in the slab allocator's cmpxchg16b loop.
 _WHEN_EMULATED = f"clearcpuid=ssse3,cx16 {_LONG_TIME_SLICES}"
+# Another architecture is slower still, and a master that is merely busy misses its watchdog.
+_WHEN_FOREIGN = "systemd.service_watchdogs=no"
 _SSH_OPTIONS = (
     *("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=error"),
     *("ConnectTimeout=60", "ServerAliveInterval=20", "ServerAliveCountMax=15", "ControlMaster=no"),
@@ -172,6 +174,8 @@ class Vm:
         mac = f"52:54:00:00:00:0{self._number}"
         kvm = _kvm_works(self._image)
         options = f"root=/dev/nvme0n1 rootwait rw panic=-1 systemd.hostname={self.name} {self.kernel_options}"
+        if self._image.architecture != platform.machine():
+            options += f" {_WHEN_FOREIGN}"
         command = _qemu(self._image, kvm=kvm, kernel_options=options if kvm else f"{options} {_WHEN_EMULATED}")
         command += ["-chardev", f"file,id=console,path={self._console},append=on", "-serial", "chardev:console"]
         # cache=unsafe only ignores flushes to this machine's disk. A power cut still loses the guest's page cache.
