@@ -144,7 +144,7 @@ DEBIAN = (_debian("bookworm"), _debian("trixie"))
 VMS = (
     _vm("node", 45, *vm.LANES[0]),
     _vm("network", 60, *(part for part in vm.LANES[1] if part not in vm.PLATFORMS)),
-    *(_vm(part, 25, part) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
+    *(_vm(part, 25, part, load=vm.HOSTS.get(part, 1) * LOAD_PER_CORE) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
     *(_vm(part, 80 if part == "replicated_load" else 50, part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
 YEAR = Part(

@@ -11,6 +11,8 @@ LANES = (
 )
 # These stand in for other systems. They need images of their own, and run only on request.
 VARIANTS = ("ufw", "firewalld", "lxc", "minimal_kernel")
+# The parts that keep more than one VM busy throughout. Each emulated VM needs a core of its own.
+HOSTS = {"ufw": 2, "firewalld": 2}
 # These take hours and keep two cores busy, so they also run only on request. The name "replicated" selects them all.
 REPLICATED = {
     "replicated_operations": ("upgrade", "operations", "planned_work", "hosts"),
