@@ -148,6 +148,7 @@ HEARTBEATS_PER_SECOND = 100  # of all nodes together; in a larger cluster, each 
 HEARTBEAT_SECONDS_MAX = 10.0  # as with a kubelet
 NODE_LEASE_SECONDS = 5.0  # a node that is silent for this long is NotReady
 NODE_RESTART_SECONDS = 20.0  # used instead if the worker has announced a restart
+NODE_RECONNECT_SECONDS = 15.0  # a command waits for a disconnected worker until it has been silent for this long
 # When a node has been silent for this long, another node announces its load balancer addresses. A heartbeat takes up to
 # two periods to reach the leader. Including the write and its delivery to the other node, failover takes less than
 # three seconds.

@@ -37,6 +37,12 @@ _WORKER_STREAMS = {HOST_CHECK.name, UPGRADE_HOST.name} | {
     for each in vars(module).values()
     if isinstance(each, RpcStream)
 }
+# These serve a user's command, which would otherwise fail. The callers of other streams retry, or ask another node.
+_PATIENT_STREAMS = {
+    *(workers.IMAGE_BLOB_PUT.name, workers.IMAGE_CONTEXT_PUT.name, workers.IMAGE_BUILD.name),
+    *(workers.POD_LOGS.name, workers.POD_EXEC.name, workers.POD_ATTACH.name),
+}
+_RECONNECT_POLL_SECONDS = 0.1
 _REDIAL_BACKOFF = Backoff(limits.HEARTBEAT_SECONDS, 5.0)
 _CALL_TIMEOUT_SECONDS = 2.0
 _REPORT_TIMEOUT_SECONDS = limits.NODE_LEASE_SECONDS / 2
@@ -112,20 +118,30 @@ class WorkerSessions:
 
         Raises Unavailable if the node is not connected to any master. Errors from the worker's handler propagate.
         """
+        if method in _PATIENT_STREAMS:
+            await self._wait_for_reconnection(node)
         worker = self._workers.get(node)
         if worker is not None:
             async with worker.stream(method, params) as stream:
                 yield stream
             return
-        master = self._heartbeats.master_of(node, trio.current_time())
-        link = self._links.get(master) if master is not None else None
-        if link is None:
+        if (link := self._link_towards(node)) is None:
             raise Unavailable(
                 f"node {node} is not connected to any master: its host may be down or overloaded; "
                 "run `systemctl status orchestr8-worker` there, then try again"
             )
         async with MASTER_WORKER_STREAM.open(link.stream, RelayParams(node, method, params)) as relayed:
             yield relayed.raw
+
+    def _link_towards(self, node: str) -> PeerConnection | None:
+        master = self._heartbeats.master_of(node, trio.current_time())
+        return self._links.get(master) if master is not None else None
+
+    async def _wait_for_reconnection(self, node: str) -> None:
+        """Wait for a recently seen worker, because a busy one drops its session after a single late heartbeat."""
+        with trio.move_on_at(self._heartbeats.last_seen(node) + limits.NODE_RECONNECT_SECONDS):
+            while node not in self._workers and self._link_towards(node) is None:
+                await trio.sleep(_RECONNECT_POLL_SECONDS)
 
     @asynccontextmanager
     async def open_master_stream(self, name: str, method: str, params: Any) -> AsyncIterator[MessageStream]:

@@ -91,6 +91,50 @@ async def test_stream_to_a_disconnected_worker_fails_as_unavailable(autojump_clo
                 raise AssertionError("opened")
 
 
+@pytest.mark.parametrize("asked", THREE)
+@pytest.mark.parametrize(
+    "method", ["image.blob.put", "image.context.put", "image.build", "pod.logs", "pod.exec", "pod.attach"]
+)
+async def test_a_command_waits_for_a_worker_that_is_reconnecting(asked, method, autojump_clock) -> None:
+    async def greet(peer, params, stream) -> None:
+        await stream.send(b"back")
+
+    async def reconnect() -> None:
+        await trio.sleep(6)
+        async with made.worker("w1", "m2", worker_service(**{method: greet})):
+            await trio.sleep_forever()
+
+    async with masters(*THREE) as made, trio.open_nursery() as nursery:
+        async with made.worker("w1", "m1"):
+            await settled(made)
+        await trio.sleep(1)
+        nursery.start_soon(reconnect)
+        async with made.nodes[asked].workers.open_stream("w1", method, {}) as stream:
+            assert await stream.receive() == b"back"
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("method", "silent_seconds", "waited_seconds"),
+    [("pod.exec", 4, 11), ("pod.exec", 60, 0), ("pod.port_forward", 4, 0), ("host.ping", 4, 0)],
+)
+async def test_only_commands_wait_and_only_for_a_recently_seen_worker(
+    method, silent_seconds, waited_seconds, autojump_clock
+) -> None:
+    """A webhook's connection must not wait, because another pod can serve it."""
+    async with masters(*THREE) as made:
+        await settled(made)
+        async with made.worker("w1", "m2") as worker:
+            await register(worker)
+            await trio.sleep(0.01)
+        await trio.sleep(silent_seconds)
+        started = trio.current_time()
+        with pytest.raises(Unavailable, match="node w1 is not connected"):
+            async with made.nodes["m1"].workers.open_stream("w1", method, {}):
+                raise AssertionError("opened")
+        assert trio.current_time() - started == pytest.approx(waited_seconds, abs=0.1)
+
+
 async def test_stream_fails_as_unavailable_when_the_worker_disconnects(autojump_clock: trio.abc.Clock) -> None:
     async def follow(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         await stream.send(b"first")
