@@ -42,7 +42,6 @@ _PATIENT_STREAMS = {
     *(workers.IMAGE_BLOB_PUT.name, workers.IMAGE_CONTEXT_PUT.name, workers.IMAGE_BUILD.name),
     *(workers.POD_LOGS.name, workers.POD_EXEC.name, workers.POD_ATTACH.name),
 }
-_RECONNECT_POLL_SECONDS = 0.1
 _REDIAL_BACKOFF = Backoff(limits.HEARTBEAT_SECONDS, 5.0)
 _CALL_TIMEOUT_SECONDS = 2.0
 _REPORT_TIMEOUT_SECONDS = limits.NODE_LEASE_SECONDS / 2
@@ -141,7 +140,8 @@ class WorkerSessions:
         """Wait for a recently seen worker, because a busy one drops its session after a single late heartbeat."""
         with trio.move_on_at(self._heartbeats.last_seen(node) + limits.NODE_RECONNECT_SECONDS):
             while node not in self._workers and self._link_towards(node) is None:
-                await trio.sleep(_RECONNECT_POLL_SECONDS)
+                with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):  # it may connect to another master
+                    await self._changed.wait()
 
     @asynccontextmanager
     async def open_master_stream(self, name: str, method: str, params: Any) -> AsyncIterator[MessageStream]:
