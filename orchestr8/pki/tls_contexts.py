@@ -10,6 +10,7 @@ import os
 import ssl
 
 from orchestr8.pki.files import TlsIdentity
+from orchestr8.util.descriptors import closing_fd
 
 _ALPN_RPC = ["orchestr8-rpc/1"]
 
@@ -68,9 +69,6 @@ def reload(context: ssl.SSLContext, identity: TlsIdentity) -> None:
 
     ``load_cert_chain`` accepts only paths. It is given a memfd, so that the key is never written to a temporary file.
     """
-    descriptor = os.memfd_create("identity", os.MFD_CLOEXEC)
-    try:
+    with closing_fd(os.memfd_create("identity", os.MFD_CLOEXEC)) as descriptor:
         os.write(descriptor, identity.certificate_pem + identity.key_pem)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)

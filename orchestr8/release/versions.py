@@ -10,7 +10,6 @@ A running program keeps using the tree that it was started from, even after a sw
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import re
 import shutil
@@ -24,6 +23,7 @@ from orchestr8.release import file as release_file
 from orchestr8.release import tree
 from orchestr8.release.manifest import VERSION_PATTERN, check_architecture, own_architecture, version_order
 from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
+from orchestr8.util.descriptors import closing_fd, try_lock
 from orchestr8.util.trees import remove_tree
 
 DIRECTORY = Path("/usr/local/lib/orchestr8")
@@ -142,18 +142,11 @@ class Versions:
     def _changing(self) -> Iterator[None]:
         create_readable_directory(self.directory)
         # Lock a private file, because any user who can read the directory could lock the directory itself.
-        lock = os.open(self.directory / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
-        try:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError as error:
-                raise Conflict(
-                    f"another install or upgrade is changing {self.directory}: wait for it to finish"
-                ) from error
+        with closing_fd(os.open(self.directory / ".lock", os.O_RDWR | os.O_CREAT, 0o600)) as lock:
+            if not try_lock(lock):
+                raise Conflict(f"another install or upgrade is changing {self.directory}: wait for it to finish")
             remove_tree(self.directory / _UNFINISHED, ignore_errors=True)
             yield
-        finally:
-            os.close(lock)
 
 
 def create_readable_directory(directory: Path) -> None:

@@ -29,6 +29,7 @@ from orchestr8.upgrade.compatibility import path_obstacle
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
 from orchestr8.upgrade.paths import UpgradePaths
 from orchestr8.util.atomic_files import replace_file, sync_directory
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import remove_tree
 
 # The worker restarts first, because it needs a running master to announce its restart to.
@@ -194,15 +195,12 @@ def _read_regular_file(path: Path, at_most_bytes: int) -> bytes:
 
     Only root can change the directories that lead to the role's directory, so only the file itself needs checking.
     """
-    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY)
-    try:
+    with closing_fd(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY)) as descriptor:
         found = os.fstat(descriptor)
         if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1 or found.st_size > at_most_bytes:
             raise Conflict(f"{path} is not a regular file of at most {at_most_bytes} bytes")
         with open(descriptor, "rb", closefd=False) as source:
             return source.read(found.st_size)
-    finally:
-        os.close(descriptor)
 
 
 def _read_message(path: Path, shape: type[Shape]) -> Shape | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import time
 from collections.abc import Collection, Iterator
 from typing import Any, Literal
@@ -16,6 +15,7 @@ from orchestr8.compose.from_docker.containers import DockerRestartPolicy
 from orchestr8.compose.objects import label_value
 from orchestr8.config import STATE_DIR
 from orchestr8.util.atomic_files import replace_file, sync_directory
+from orchestr8.util.descriptors import try_lock
 
 _DIRECTORY = STATE_DIR / "from-docker"
 _POLL_SECONDS = 0.2
@@ -111,10 +111,7 @@ def project_lock(project: str, seconds: float) -> Iterator[None]:
     deadline = time.monotonic() + seconds
     with (_DIRECTORY / f"{project}.lock").open("a") as file:
         with output.ProgressLine() as progress:
-            while True:
-                with contextlib.suppress(BlockingIOError):
-                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    break
+            while not try_lock(file.fileno()):
                 if time.monotonic() >= deadline:
                     raise Failure(f"another command is still moving {project}", "try again later", TIMED_OUT)
                 progress.update(f"waiting for another command that is moving {project}")

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from orchestr8.errors import ConfigError
+from orchestr8.util.descriptors import closing_fd, try_lock
 
 _FILE = "lock"
 
@@ -21,17 +22,12 @@ _FILE = "lock"
 def exclusive_state(directory: Path) -> Iterator[None]:
     """Hold the lock on ``directory`` for the duration of the block. Raises ConfigError if another process has it."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(directory / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
+    with closing_fd(os.open(directory / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)) as lock:
+        if not try_lock(lock):
             raise ConfigError(
                 f"a master is already running on {directory}: run `systemctl stop orchestr8-master` first"
-            ) from error
+            )
         yield
-    finally:
-        os.close(descriptor)
 
 
 def is_held(directory: Path) -> bool:
