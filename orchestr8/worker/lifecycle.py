@@ -7,7 +7,6 @@ directory holds ``pid``, locked by the running worker, and the marker ``shutdown
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,8 +16,8 @@ import trio
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
+from orchestr8.util import pid_files
 from orchestr8.util.async_programs import run_program
-from orchestr8.util.descriptors import try_lock
 
 _PID, _MARK = "pid", "shutdown"
 SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping everything else
@@ -28,28 +27,15 @@ SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping eve
 def worker_lock(run_dir: Path) -> Iterator[None]:
     """Lock ``run_dir`` for this process and clear any old marker. Raises ConfigError if it is already locked."""
     run_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(run_dir / _PID, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        if not try_lock(descriptor):
-            raise ConfigError(f"a worker is already running in {run_dir}: run systemctl stop orchestr8-worker first")
-        os.truncate(descriptor, 0)
-        os.write(descriptor, f"{os.getpid()}\n".encode())
+    if_taken = ConfigError(f"a worker is already running in {run_dir}: run systemctl stop orchestr8-worker first")
+    with pid_files.holding(run_dir / _PID, if_taken):
         (run_dir / _MARK).unlink(missing_ok=True)
         yield
-    finally:
-        os.close(descriptor)
 
 
 def running_pid(run_dir: Path) -> int:
     """Return the PID of the worker that has locked ``run_dir``, or 0 if there is none."""
-    try:
-        descriptor = os.open(run_dir / _PID, os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError:
-        return 0
-    try:
-        return 0 if try_lock(descriptor) else int(os.read(descriptor, 32) or b"0")
-    finally:
-        os.close(descriptor)
+    return pid_files.holder(run_dir / _PID)
 
 
 def mark_shutdown(run_dir: Path) -> None:

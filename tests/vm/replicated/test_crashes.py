@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 from collections.abc import Iterator
 
 import pytest
@@ -20,6 +22,11 @@ case $1 in status | show | events2 | cstate | dstate | role | get-gi) exec /run/
 /run/original/drbdsetup "$@" || exit
 ! mkdir {KILLS}/$1 2>/dev/null || kill -KILL $PPID
 """
+NEVER_RESUMING_DRBDSETUP = f"""#!/bin/sh
+[ $1 = resume-io ] || exec /run/original/drbdsetup "$@"
+while [ -e {KILLS} ]; do sleep 1; done
+exit 1
+"""
 HANDLER_PARAMETER = "/sys/module/drbd/parameters/usermode_helper"
 DYING_HANDLER = f"""#!/bin/sh
 ! mkdir {KILLS}/$1 2>/dev/null || kill -KILL $$
@@ -32,16 +39,24 @@ def take_kills(vm: Vm) -> set[str]:
     return set(vm.run(f"ls {KILLS} && rm -rf {KILLS}/*").split())
 
 
+@contextlib.contextmanager
+def replaced_drbdsetup(vm: Vm, script: str) -> Iterator[None]:
+    vm.run(f"mkdir -p {KILLS} /run/original && cp {DRBDSETUP} /run/original/")
+    vm.run("rm -f /var/tmp/drbdsetup && cat >/var/tmp/drbdsetup && chmod +x /var/tmp/drbdsetup", script)
+    vm.run(f"mount --bind /var/tmp/drbdsetup {DRBDSETUP}")
+    try:
+        yield
+    finally:
+        vm.run(f"umount --lazy {DRBDSETUP} && rm -r {KILLS}")
+
+
 @pytest.fixture
 def dying_workers(cluster: VmCluster, workload: Workload) -> Iterator[None]:
     """Kill each worker right after each kind of change that it makes to DRBD, before it learns the result."""
-    for vm in cluster.vms:
-        vm.run(f"mkdir -p {KILLS} /run/original && cp {DRBDSETUP} /run/original/")
-        vm.run("cat >/var/tmp/drbdsetup && chmod +x /var/tmp/drbdsetup", KILLING_DRBDSETUP)
-        vm.run(f"mount --bind /var/tmp/drbdsetup {DRBDSETUP}")
-    yield
-    for vm in cluster.vms:
-        vm.run(f"umount --lazy {DRBDSETUP} && rm -r {KILLS}")
+    with contextlib.ExitStack() as cleanup:
+        for vm in cluster.vms:
+            cleanup.enter_context(replaced_drbdsetup(vm, KILLING_DRBDSETUP))
+        yield
 
 
 @pytest.fixture
@@ -98,6 +113,31 @@ def test_07_the_replaced_pod_is_paused_while_its_worker_is_down(workload: Worklo
     finally:
         old.run("systemctl start orchestr8-worker")
     assert workload.verify_both_copies() == (new, old)
+
+
+def test_07_the_worker_is_killed_while_it_waits_for_the_frozen_volume(cluster: VmCluster, workload: Workload) -> None:
+    """The waiting thread keeps the killed worker's locks until the next worker has resumed the volume."""
+    workload.start()
+    primary, secondary = workload.wait_until_protected()
+    pid = primary.run("systemctl show --property=MainPID --value orchestr8-worker")
+    changes = itertools.count()
+
+    def is_snapshot_waiting() -> bool:
+        patch = {"metadata": {"annotations": {"change": str(next(changes))}}}  # makes a periodic snapshot due
+        cluster.api.request("PATCH", workload.volume_path, patch, media_type="application/merge-patch+json")
+        return bool(primary.run(f"grep -lsE 'syncfs|btrfs' /proc/{pid}/task/*/stack || true"))
+
+    with replaced_drbdsetup(primary, NEVER_RESUMING_DRBDSETUP):
+        cluster.partitions.cut(primary.name, secondary.name)
+        workload.wait_for_volume("may be resumed", lambda volume: volume.current == [primary.name])
+        until("a snapshot waits for the volume", is_snapshot_waiting)
+        primary.run(f"kill -KILL {pid}")
+        until("the worker is a zombie", lambda: primary.run(f"cut -d' ' -f3 /proc/{pid}/stat") == "Z")
+    assert drbd.read_device(primary).is_frozen
+
+    workload.wait_until_alone(primary)
+    cluster.partitions.heal()
+    workload.verify_both_copies()
 
 
 def test_07_the_leader_is_killed_after_every_decision(cluster: VmCluster, workload: Workload) -> None:

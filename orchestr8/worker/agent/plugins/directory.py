@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 from collections.abc import Iterator
 from pathlib import Path
 
+from orchestr8.util import pid_files
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -33,9 +33,6 @@ def claimed(root: Path) -> Iterator[None]:
         (root / name).mkdir(mode=0o750, parents=True, exist_ok=True)
     # Otherwise a driver's mounts would stay in its container, and pods would silently write to the host's disk.
     kernel.make_shared(root.resolve())
-    with (root / OWN_FILES / "lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise VolumeFailed(f"another worker is using {root}: set worker.kubelet_dir to another directory") from None
+    if_taken = VolumeFailed(f"another worker is using {root}: set worker.kubelet_dir to another directory")
+    with pid_files.holding(root / OWN_FILES / "lock", if_taken):
         yield

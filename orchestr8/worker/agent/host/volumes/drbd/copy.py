@@ -9,15 +9,13 @@ The metadata is kept apart from the data, so a volume becomes a copy, and a plai
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
+import threading
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.util.atomic_files import sync_directory
-from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_replica
@@ -28,14 +26,12 @@ from orchestr8.worker.agent.host.volumes.replicas import LocalCopy
 
 _RELEASE_SECONDS, _RELEASE_POLL_SECONDS = 10.0, 0.2  # killed processes take a moment to release their mounts
 _NO_SIGNATURE = 2  # blkid's exit code
+_locks: dict[int, threading.Lock] = {}  # by inode; a file lock could outlive a killed worker (see pid_files.py)
 
 
-@contextlib.contextmanager
-def locked(generation: Path) -> Iterator[None]:
+def locked(generation: Path) -> threading.Lock:
     """Serialize changes to a copy. This is not the volume's lock, whose holder may be waiting for a frozen device."""
-    with closing_fd(os.open(generation, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as descriptor:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
+    return _locks.setdefault(generation.stat().st_ino, threading.Lock())
 
 
 def retire(generation: Path) -> None:

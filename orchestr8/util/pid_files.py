@@ -1,0 +1,45 @@
+"""Files that a daemon keeps locked, and in which it records its PID. Blocking.
+
+A killed process keeps its locks while any of its threads waits in the kernel. If the thread waits for a frozen volume,
+only the next worker can release it, so the lock of a zombie does not count.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from orchestr8.util.descriptors import closing_fd, try_lock
+
+
+@contextlib.contextmanager
+def holding(path: Path, if_taken: Exception) -> Iterator[None]:
+    """Lock the file for the duration of the block. Raises ``if_taken`` if a live process has locked it."""
+    with contextlib.ExitStack() as stack:
+        with closing_fd(os.open(path.parent, os.O_RDONLY)) as directory:
+            fcntl.flock(directory, fcntl.LOCK_EX)  # otherwise two processes could each replace the file
+            if _names_a_zombie(path):
+                path.unlink()
+            file = stack.enter_context(path.open("a"))
+            if not try_lock(file.fileno()):
+                raise if_taken
+            file.truncate(0)
+            print(os.getpid(), file=file, flush=True)
+        yield
+
+
+def holder(path: Path) -> int:
+    """Return the PID of the live process that has locked the file, or 0 if there is none."""
+    with contextlib.suppress(FileNotFoundError), path.open() as file:
+        return 0 if try_lock(file.fileno()) or _names_a_zombie(path) else int(file.read() or 0)
+    return 0
+
+
+def _names_a_zombie(path: Path) -> bool:
+    try:
+        return Path(f"/proc/{int(path.read_bytes())}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
+    except (OSError, ValueError):
+        return False
