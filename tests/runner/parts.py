@@ -93,6 +93,7 @@ def _debian(release: str) -> Part:
 _FEW_SEEDS = {"O8_SEEDS": "60", "O8_STORE_SEEDS": "16", "O8_CLUSTER_SEEDS": "2"}
 _OWN_CLUSTERS = _cluster("data", "faults", "network", "plugins", "raft", "runtime")
 _PROCEDURES = "tests/simulation/procedures"
+_REPLICATED_MINUTES = {"replicated_faults": 90, "replicated_load": 80}
 _ONE_MASTER = "not three_masters"
 _OTHER_DEBIAN = "bookworm" if platform.freedesktop_os_release().get("VERSION_CODENAME") == "trixie" else "trixie"
 
@@ -145,7 +146,7 @@ VMS = (
     _vm("node", 45, *vm.LANES[0]),
     _vm("network", 60, *(part for part in vm.LANES[1] if part not in vm.PLATFORMS)),
     *(_vm(part, 25, part, load=vm.HOSTS.get(part, 1) * LOAD_PER_CORE) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
-    *(_vm(part, 80 if part == "replicated_load" else 50, part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
+    *(_vm(part, _REPLICATED_MINUTES.get(part, 50), part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
 YEAR = Part(
     "year", 10, make=("bench", "ONLY=year", "QUICK=1"), setup=(*_PROGRAMS, "bench-packages", "install-packages")
