@@ -17,6 +17,7 @@ from orchestr8.backup.restic.output import Diagnostics, ResticFailed
 from orchestr8.backup.restic.program import Invocation
 from orchestr8.util.async_programs import RunningProgram, open_program
 from orchestr8.util.confinement import ConfinedView
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.programs import ProgramTimeout
 
 RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes
@@ -108,11 +109,8 @@ def _location_options(directory: ConfinedView | Path, environment: dict[str, str
 def _open_lifeline() -> Iterator[int]:
     """Yield the end of a pipe that the wrapper watches."""
     watched, lifeline = os.pipe()
-    try:
+    with closing_fd(lifeline), closing_fd(watched):
         yield watched
-    finally:
-        os.close(watched)
-        os.close(lifeline)
 
 
 async def _feed(restic: RunningProgram, read_input: Callable[[], Awaitable[bytes]] | None) -> None:

@@ -22,6 +22,7 @@ from pathlib import Path
 from orchestr8 import limits
 from orchestr8.master.sources.render import namespaces, proxy_bridge
 from orchestr8.master.sources.render.messages import RenderError
+from orchestr8.util.descriptors import closing_fd
 
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446  # the same on every architecture
 _PATH_RULE, _PORT_RULE = 1, 2
@@ -103,11 +104,8 @@ class ProgramSandbox:
 
     @contextlib.contextmanager
     def _landlock(self) -> Iterator[Callable[[], object]]:
-        ruleset = self._create_ruleset()
-        try:
+        with closing_fd(self._create_ruleset()) as ruleset:
             yield lambda: _call(_libc.syscall, _RESTRICT_SELF, ruleset, 0)
-        finally:
-            os.close(ruleset)
 
     def _create_ruleset(self) -> int:
         all_rights = (1 << {1: 13, 2: 14, 3: 15, 4: 15}.get(self._abi, 16)) - 1
