@@ -9,7 +9,6 @@ from typing import NamedTuple, Protocol, runtime_checkable
 import trio
 
 _TCP_INFO = struct.Struct("=136xII4xI")  # tcpi_segs_out, tcpi_segs_in and tcpi_min_rtt (microseconds)
-_BULK_SEGMENTS = 30  # more than a few seconds of heartbeats and status reports
 
 
 class TcpState(NamedTuple):
@@ -27,12 +26,12 @@ class ReportsTcpState(Protocol):
     def tcp_state(self) -> TcpState | None: ...
 
 
-def has_transferred(before: TcpState | None, after: TcpState | None) -> bool:
-    """Return whether bulk data has passed in either direction. Retransmissions to a dead peer get no response."""
+def has_exchanged(segments: int, before: TcpState | None, after: TcpState | None) -> bool:
+    """Return whether this many segments have passed each way. Retransmissions to a dead peer get no response."""
     if before is None or after is None:
         return False
     sent, received = after.segments_sent - before.segments_sent, after.segments_received - before.segments_received
-    return min(sent % 2**32, received % 2**32) >= _BULK_SEGMENTS
+    return min(sent % 2**32, received % 2**32) >= segments
 
 
 def read_tcp_state(tcp: trio.SocketStream) -> TcpState | None:

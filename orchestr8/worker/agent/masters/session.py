@@ -24,7 +24,7 @@ from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import nodes as node_rpc
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
-from orchestr8.rpc.tcp_state import has_transferred
+from orchestr8.rpc.tcp_state import has_exchanged
 from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
@@ -36,6 +36,7 @@ _CALL_SECONDS = 10.0
 _HEARTBEAT_TIMEOUT_SECONDS = 3.0
 _STALL_SECONDS = 0.5  # a timeout that fires this late shows that the worker itself was stalled
 _QUEUED_SECONDS = 20.0  # for a heartbeat behind a stream's whole window, at 0.5 Mbit/s
+_BULK_SEGMENTS = 30  # more than a few seconds of heartbeats and status reports
 _BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well before they consider this node lost
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
@@ -229,15 +230,17 @@ class Session:
 
         A new session costs a handshake and a report of every pod, which an overloaded host can least afford. It also
         ends every stream, so a volume could never be copied over a link on which heartbeats queue behind its data.
+        With a single master, a new session would reach the same busy process, so any sign of life keeps this one.
         """
         deadline = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS + self._patience_seconds
         before = connection.tcp_state()
         with trio.move_on_at(deadline):
             return await self._send_heartbeat(connection)
-        is_transferring = has_transferred(before, connection.tcp_state())
-        if not is_transferring and trio.current_time() < deadline + _STALL_SECONDS:
+        segments = 1 if len(self._book.reported) == 1 else _BULK_SEGMENTS
+        is_excused = has_exchanged(segments, before, connection.tcp_state())
+        if not is_excused and trio.current_time() < deadline + _STALL_SECONDS:
             raise trio.TooSlowError
-        with trio.fail_after(_QUEUED_SECONDS if is_transferring else _HEARTBEAT_TIMEOUT_SECONDS):
+        with trio.fail_after(_QUEUED_SECONDS if is_excused else _HEARTBEAT_TIMEOUT_SECONDS):
             return await self._send_heartbeat(connection)
 
     async def leave(self) -> None:
