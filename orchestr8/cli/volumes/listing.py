@@ -56,9 +56,14 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     output.print_warnings(
         f"node {node['node']}: {node['problem']}" for node in response["nodes"] if node.get("problem")
     )
-    output.print_warnings(
-        f"node {node['node']} has an orphaned volume directory for {name} ({format_size(used)})"
-        for node in response["nodes"]
+    output.print_warnings(_orphan_warnings(response["nodes"]))
+
+
+def _orphan_warnings(nodes: list[dict[str, Any]]) -> Iterator[str]:
+    """Omit a size of 0, which a node also reports for a replicated copy, because it cannot mount that copy."""
+    return (
+        f"node {node['node']} has an orphaned volume directory for {name}{f' ({format_size(used)})' if used else ''}"
+        for node in nodes
         for name, used in node.get("strays", {}).items()
     )
 
