@@ -58,12 +58,14 @@ def count_reclaimed_pages(vm: Vm) -> int:
 def test_09_writes_at_full_speed_with_little_memory_during_resyncs(cluster: VmCluster, workload: Workload) -> None:
     workload.start(flooding_writer, size="512Mi")
     primary, secondary = workload.wait_until_protected()
+    # `kubectl exec` can take over a minute on an emulated host under this load.
+    switch = f"{drbd.find_claim_directory(primary)}/go"
     for vm in (primary, secondary):
         assert drbd.read_backing_device(vm).startswith("/dev/loop")
         vm.run("dmesg --clear")
         take_memory(vm)
     reclaimed_before = count_reclaimed_pages(primary)
-    cluster.kubectl("exec", workload.pod, "-c", "main", "--", "touch", "/data/go")
+    primary.run(f"touch {switch}")
 
     deadline, resyncs = time.monotonic() + LOAD_SECONDS, 0
     while time.monotonic() < deadline:
@@ -78,7 +80,7 @@ def test_09_writes_at_full_speed_with_little_memory_during_resyncs(cluster: VmCl
     reclaimed_mib = (count_reclaimed_pages(primary) - reclaimed_before) // 256
     print(f"{resyncs} resyncs, {reclaimed_mib} MiB reclaimed, {len(workload.checker.ledger.acknowledged)} records")
     assert reclaimed_mib > AVAILABLE_MIB
-    cluster.kubectl("exec", workload.pod, "-c", "main", "--", "rm", "/data/go")
+    primary.run(f"rm {switch}")
     workload.verify_both_copies()
     for vm in (primary, secondary):
         log = vm.run("dmesg")
