@@ -47,7 +47,10 @@ def test_pods_services_and_ingress_work_across_nodes(hosts: TwoHosts) -> None:
 
 
 def test_traffic_survives_restarts_of_the_hosts_programs(hosts: TwoHosts) -> None:
-    hosts.second.run("firewall-cmd --reload && systemctl restart NetworkManager && nm-online -s -t 300")
+    # This is the call behind `firewall-cmd --reload`, which gives up after 25 seconds: too soon for an emulated host.
+    service = "org.fedoraproject.FirewallD1"
+    hosts.second.run(f"busctl --timeout=300 call {service} /org/fedoraproject/FirewallD1 {service} reload")
+    hosts.second.run("systemctl restart NetworkManager && nm-online -s -t 300")
     hosts.assert_traffic_crosses()
 
 
