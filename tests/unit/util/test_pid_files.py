@@ -77,3 +77,12 @@ def test_a_lock_without_a_pid_is_respected(tmp_path):
         assert try_lock(file.fileno())
         with pytest.raises(Taken), pid_files.holding(tmp_path / "lock", Taken()):
             pass
+
+
+def test_the_target_of_a_symlink_is_not_overwritten(tmp_path):
+    """The pods of plugins can write to the kubelet directory."""
+    (tmp_path / "target").write_text("data")
+    (tmp_path / "lock").symlink_to("target")
+    with pytest.raises(OSError, match="symbolic links"), pid_files.holding(tmp_path / "lock", Taken()):
+        pass
+    assert (tmp_path / "target").read_text() == "data"
