@@ -76,11 +76,14 @@ _LIKE_FEDORA = """\
 (allow podman_t urandom_device_t (chr_file (open read)))
 (allow podman_conmon_t initrc_var_log_t (dir (search write add_name remove_name)))
 (allow podman_conmon_t initrc_var_log_t (file (create open getattr append write rename unlink)))
-; A service's `ip` stays unconfined there. It opens /proc/PID/ns/net of a pod.
+; Podman hides the mounts under /sys/kernel from a pod with a user namespace, such as a build's.
+(allow podman_t filesystem_type (filesystem (unmount)))
+; A service's `ip` stays unconfined there. It opens /proc/PID/ns/net of a pod, and configures that namespace.
 (allow ifconfig_t container_domain (dir (search)))
 (allow ifconfig_t container_domain (file (read)))
 (allow ifconfig_t container_domain (lnk_file (read)))
 (allow ifconfig_t self (capability (sys_ptrace)))
+(allow ifconfig_t self (cap_userns (sys_ptrace net_admin)))
 ; Any program can be an entry point there. The proxy and the builder start with the host's shell.
 (allow container_domain shell_exec_t (file (entrypoint)))
 ; Debian's policy forbids firewalld to answer its own command line.
