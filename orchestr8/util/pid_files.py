@@ -23,7 +23,7 @@ def holding(path: Path, if_taken: Exception) -> Iterator[None]:
             fcntl.flock(directory, fcntl.LOCK_EX)  # otherwise two processes could each replace the file
             if _names_a_zombie(path):
                 path.unlink()
-            file = stack.enter_context(os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "a"))
+            file = stack.enter_context(os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "w"))
             if not try_lock(file.fileno()):
                 raise if_taken
             file.truncate(0)

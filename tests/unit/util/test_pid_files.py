@@ -56,6 +56,14 @@ def test_a_live_process_keeps_its_lock(tmp_path):
     assert pid_files.holder(tmp_path / "pid") == 0
 
 
+def test_the_pid_of_an_earlier_process_is_replaced(tmp_path):
+    with daemon(tmp_path / "pid"):
+        pass
+    with pid_files.holding(tmp_path / "pid", Taken()):
+        assert (tmp_path / "pid").read_text() == f"{os.getpid()}\n"
+        assert pid_files.holder(tmp_path / "pid") == os.getpid()
+
+
 def test_the_lock_of_a_zombie_is_taken_over(tmp_path):
     path = tmp_path / "pid"
     with daemon(path) as process:
