@@ -20,6 +20,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host import units
 from orchestr8.master.state import lock
 from orchestr8.pki import certificates, files
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.settings_sources import as_toml, read_file
 from orchestr8.worker import lifecycle
 
@@ -93,13 +94,11 @@ def _terminate(pid: int) -> None:
         process = os.pidfd_open(pid)
     except ProcessLookupError:
         return
-    try:
+    with closing_fd(process):
         signal.pidfd_send_signal(process, signal.SIGTERM)
         if not select.select([process], [], [], _STOP_SECONDS)[0]:
             hint = "stop it, then repeat this command"
             raise Failure(f"`orchestr8 up` (process {pid}) did not stop within {_STOP_SECONDS} s", hint, TIMED_OUT)
-    finally:
-        os.close(process)
 
 
 def _saved_settings(role: str) -> _Sections:

@@ -19,6 +19,7 @@ import trio
 
 from orchestr8.raft import faultpoints
 from orchestr8.raft.files.worker_thread import WorkerThread
+from orchestr8.util.descriptors import closing_fd
 
 IDENTITY = "node-id"  # the file with the name of the master that a directory belongs to
 
@@ -165,11 +166,8 @@ class DirectoryDisk:
 
     async def write(self, name: str, offset: int, data: bytes) -> None:
         def work() -> None:
-            descriptor = os.open(self._directory / name, os.O_WRONLY | os.O_CREAT, 0o600)
-            try:
+            with closing_fd(os.open(self._directory / name, os.O_WRONLY | os.O_CREAT, 0o600)) as descriptor:
                 _write(descriptor, offset, data)
-            finally:
-                os.close(descriptor)
 
         await self._threads["bulk"].run(work)
 
@@ -196,14 +194,12 @@ class DirectoryDisk:
     async def allocate(self, name: str, size: int) -> None:
         def work() -> None:
             path = self._directory / name
-            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
-            try:
-                os.posix_fallocate(descriptor, 0, size)
-            except OSError:
-                path.unlink(missing_ok=True)
-                raise
-            finally:
-                os.close(descriptor)
+            with closing_fd(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)) as descriptor:
+                try:
+                    os.posix_fallocate(descriptor, 0, size)
+                except OSError:
+                    path.unlink(missing_ok=True)
+                    raise
 
         await self._threads["bulk"].run(work)
 
@@ -222,11 +218,8 @@ class DirectoryDisk:
             self._open = None
 
     def _sync_directory(self) -> None:
-        descriptor = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
-        try:
+        with closing_fd(os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)) as descriptor:
             _sync(os.fsync, descriptor)
-        finally:
-            os.close(descriptor)
 
 
 def _write(descriptor: int, offset: int, data: bytes) -> None:

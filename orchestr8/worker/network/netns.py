@@ -10,13 +10,14 @@ import contextlib
 import ctypes
 import os
 import socket
-from collections.abc import Iterator
 
 import trio
 
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.network.base import NetworkFailed, PodPortRefused
 
 _CLONE_NEWNET = 0x40000000
+_OWN_NETNS = "/proc/thread-self/ns/net"
 _LOCALHOST = ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1"))
 _CONNECT_SECONDS = 10
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -51,21 +52,12 @@ async def _connect(sock: trio.socket.SocketType, address: str, port: int) -> tri
 
 def _create_socket(netns: str, family: socket.AddressFamily) -> socket.socket:
     """Create a TCP socket in the network namespace at the path ``netns``. Blocking."""
-    with _namespace("/proc/thread-self/ns/net") as own_namespace, _namespace(netns) as pod_namespace:
-        _enter(pod_namespace)
+    with closing_fd(os.open(_OWN_NETNS, os.O_RDONLY)) as own, closing_fd(os.open(netns, os.O_RDONLY)) as pod:
+        _enter(pod)
         try:
             return socket.socket(family, socket.SOCK_STREAM)
         finally:
-            _enter(own_namespace)
-
-
-@contextlib.contextmanager
-def _namespace(path: str) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
+            _enter(own)
 
 
 def _enter(namespace: int) -> None:
