@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from orchestr8.api.application import KIND, PLURAL, ApplicationSpec, ApplicationStatus
-from orchestr8.api.operation import GROUP, convert_or_default
+from orchestr8.api.operation import FINAL_PHASES, GROUP, convert_or_default
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.failures import NOT_FOUND, Failure, failure
 from orchestr8.cli.objects.rollouts import KINDS
@@ -16,7 +16,9 @@ from orchestr8.compose.objects import PROJECT_LABEL, label_value, object_name
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 APPLICATIONS = Resource(GROUP, "v1", PLURAL, KIND, namespaced=True)
+_OPERATIONS = Resource(GROUP, "v1", "operations", "Operation", namespaced=True)
 _NAMESPACES_SHOWN = 5
+_STATUS_SECONDS, _POLL_SECONDS = 5.0, 0.05
 
 
 class LiveApplication(NamedTuple):
@@ -64,12 +66,26 @@ class LiveApplication(NamedTuple):
 
 
 def read_application(cluster: Cluster, item: ResourceRef) -> LiveApplication:
+    """`deploy` may return before the status lists the workloads of its release, so wait briefly for the controller."""
     if not item.name:
         raise BadRequest("specify the application as app/NAME")
-    try:
-        return LiveApplication.parse(cluster.get(item))
-    except NotFound as error:
-        raise not_found(cluster, item, error) from error
+    deadline = cluster.clock.monotonic_seconds() + _STATUS_SECONDS
+    while True:
+        try:
+            app = LiveApplication.parse(cluster.get(item))
+        except NotFound as error:
+            raise not_found(cluster, item, error) from error
+        if not _has_stale_status(cluster, app) or cluster.clock.monotonic_seconds() >= deadline:
+            return app
+        cluster.clock.sleep(_POLL_SECONDS)
+
+
+def _has_stale_status(cluster: Cluster, app: LiveApplication) -> bool:
+    if (release := app.status.current_release) and release.operation and release.phase not in FINAL_PHASES:
+        with contextlib.suppress(NotFound, Forbidden):
+            live = cluster.get(ResourceRef(_OPERATIONS, release.operation, app.namespace))
+            return live.get("status", {}).get("phase") in FINAL_PHASES
+    return False
 
 
 def find_application(cluster: Cluster, namespace: str, name: str) -> dict[str, Any] | None:

@@ -15,7 +15,7 @@ from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.site import wait_for_sites
 from orchestr8.cli.deployment.writing import read_objects, write_objects
 from orchestr8.cli.display.output import print_warnings
-from orchestr8.cli.objects.applications import LiveApplication
+from orchestr8.cli.objects.applications import LiveApplication, read_application
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
 from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
@@ -91,7 +91,7 @@ def expose(
         raise BadRequest("specify exactly one object to expose")
     (item, target), hosts = selected[0], parse_hosts(host, redirect)
     if item.resource.is_application:
-        target = _application_target(cluster, LiveApplication.parse(target), has_hosts=any(hosts))
+        target = _application_target(cluster, read_application(cluster, item), has_hosts=any(hosts))
     if any(hosts):
         added = hosts._replace(main="", added=tuple(filter(None, (hosts.main, *hosts.added))))
         _expose_hosts(cluster, sender, target, added, duration_seconds(timeout), overrides, options)

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
+from orchestr8.cli.cluster import Cluster
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
@@ -120,9 +121,28 @@ def test_expose_adds_a_name_to_an_application(admin: Cli, tmp_path: Path, is_pro
         if is_project and line.startswith("deploy"):  # its Ingress follows the rollout, which needs no pod
             admin.ok(f"{line} -n {name}")
         else:
-            admin(f"{line} -n {name} {NO_WAIT}")
+            fails(admin, f"{line} -n {name} {NO_WAIT}", TIMED_OUT)
         host, query = line.split()[-1], f"get app {name} -n {name} -o jsonpath={{.spec.hosts}}"
         hosts = until(
             "the name is listed", lambda query=query: admin(query).output, holds=lambda text, host=host: host in text
         )
     assert json.loads(hosts) == [f"{name}.example", f"{name}.test"]
+
+
+@pytest.mark.parametrize("command", ["expose --port 81 --name second", "scale --replicas 2", "rollout history"])
+def test_a_command_after_deploy_waits_for_the_status_of_the_application(admin: Cli, monkeypatch, command: str) -> None:
+    namespace = f"late-{command.split()[0]}"
+    fails(admin, f"deploy --image late --port 80 -n {namespace} {NO_WAIT}", TIMED_OUT)
+    stale_reads, get = [1, 2, 3], Cluster.get
+
+    def lagging(cluster, item):
+        document = get(cluster, item)
+        if item.resource.is_application and stale_reads:
+            stale_reads.pop()
+            document["status"]["workloads"] = []
+            document["status"]["currentRelease"]["phase"] = "Pending"
+        return document
+
+    monkeypatch.setattr(Cluster, "get", lagging)
+    admin.ok(f"{command} app/late -n {namespace}")
+    assert not stale_reads
