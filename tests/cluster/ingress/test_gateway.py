@@ -90,7 +90,8 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
         gateway(listener(), https(hostname="moving.lab", secret="moving")),
         route(to("b"), parents=["main"], hostnames=["moving.lab", "new.lab"]),
     )
-    assert addresses_of(kubectl, "main") == sorted(nodes)
+    # One ready proxy makes the Gateway Programmed, and the other node may have just rebooted.
+    until("both nodes are listed", lambda: addresses_of(kubectl, "main"), holds=lambda found: found == sorted(nodes))
     for node in nodes:
         assert wait_for_response(node, "new.lab", WHO).startswith("b-")
         assert wait_for_response(node, "moving.lab", WHO).startswith("a-")

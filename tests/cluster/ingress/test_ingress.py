@@ -63,8 +63,10 @@ def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, ku
         assert ask(worker.ip, "w.lab")[0] == 404
     shown = kubectl.out("get", "ingress", "web", "--no-headers").split()
     assert shown[:3] == ["web", "orchestr8", "a.lab,*.w.lab,a.lab"]
-    addresses = json.loads(kubectl.out("get", "ingress", "web", "-o", "json"))["status"]["loadBalancer"]["ingress"]
-    assert [entry["ip"] for entry in addresses] == sorted(worker.ip for worker in ingress_on.workers)
+    kubectl.until(  # after a reboot, a proxy responds before its pod is reported as ready
+        ("get", "ingress", "web", "-o", "jsonpath={.status.loadBalancer.ingress[*].ip}"),
+        lambda addresses: addresses.split() == sorted(worker.ip for worker in ingress_on.workers),
+    )
 
 
 def test_forward_authentication_and_its_problems(ingress_on: Cluster, kubectl: Program) -> None:
