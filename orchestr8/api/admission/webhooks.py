@@ -274,27 +274,16 @@ def _row(configuration: ValidatingWebhookConfiguration | MutatingWebhookConfigur
     return [meta.name, len(configuration.webhooks), age(meta.creation_timestamp, now)]
 
 
-_COLUMNS = (NAME, Column("Webhooks", "Number of webhooks.", type="integer"), AGE)
-
-KINDS: tuple[Kind, ...] = (
+KINDS: tuple[Kind, ...] = tuple(
     Kind(
-        cls=ValidatingWebhookConfiguration,
+        cls=cls,
         categories=("api-extensions",),
         namespaced=False,
         generation=True,
         defaults=default_webhooks,
         validate=check_webhooks,
-        columns=_COLUMNS,
+        columns=(NAME, Column("Webhooks", "Number of webhooks.", type="integer"), AGE),
         row=_row,
-    ),
-    Kind(
-        cls=MutatingWebhookConfiguration,
-        categories=("api-extensions",),
-        namespaced=False,
-        generation=True,
-        defaults=default_webhooks,
-        validate=check_webhooks,
-        columns=_COLUMNS,
-        row=_row,
-    ),
+    )
+    for cls in (ValidatingWebhookConfiguration, MutatingWebhookConfiguration)
 )
