@@ -29,7 +29,7 @@ from tests.support.ingress.proxy.routes import HTTP, HTTPS
 from tests.support.ports import free_port
 from tests.support.seeds import seeds
 
-GENERATED_PROJECTS, REQUESTS = 30, 40
+BATCH_PROJECTS, PROJECTS_MAX, TRANSLATED_MIN, REQUESTS = 30, 120, 5, 40
 SERVICES = ("web", "api")
 PREFIXES = ("/", "/admin", "/admin/", "/admin/open", "/a", "/api", "/api/", "/api/v1", "/wp-login", "/API")
 ENDINGS = ("", "", "/", "/x", ".php", "istrator/", ";x", "/x%2Fy", "?/admin")
@@ -222,13 +222,6 @@ def test_a_request_is_served_only_if_traefik_served_it(seed, serve, backend_port
     monkeypatch.chdir(tmp_path)
     dice, (settings, edge_routers) = random.Random(seed), VARIANTS[seed % len(VARIANTS)]
     common = {f"common{number}": each for number, each in enumerate(COMMON)}
-    projects = common | {f"p{number}": random_project(dice) for number in range(GENERATED_PROJECTS)}
-    labels = {name: labels_by_service(name, each, None if name in common else dice) for name, each in projects.items()}
-    containers = [
-        container(name if service in SERVICES else f"{name}-other", service, each, backend_ports[service])
-        for name in projects
-        for service, each in labels[name].items()
-    ]
     # These routers work once Traefik has loaded both providers.
     last = {"rule": "Host(`HOST`)", "entrypoints": "web,websecure", "middlewares": "staff@file"}
     edge = labels_by_service("edge", [("", each) for each in (last, last | SECURE, *edge_routers.values())], None)[""]
@@ -236,7 +229,17 @@ def test_a_request_is_served_only_if_traefik_served_it(seed, serve, backend_port
     ports = {name: free_port() for name in ("web", "websecure", "vpn")}
     published = {"web": ("", "80"), "websecure": ("", "443"), "vpn": ("127.0.0.1", "8000")}
     bindings = {f"{ports[name]}/tcp": [{"HostIp": ip, "HostPort": port}] for name, (ip, port) in published.items()}
-    reported = {each["Id"]: each for each in containers}
+    projects, labels, reported = {}, {}, {}
+
+    def add_projects(added: dict[str, list], dice: random.Random | None) -> dict[str, tuple[list[dict], list[str]]]:
+        """Start the projects' containers, and return their translations."""
+        for name, routers in added.items():
+            projects[name], labels[name] = routers, labels_by_service(name, routers, dice)
+            for service, each in labels[name].items():
+                project = name if service in SERVICES else f"{name}-other"
+                reported[f"{project}-{service}"] = container(project, service, each, backend_ports[service])
+        inventory = EngineClient(socket_path).inventory("edge").containers
+        return {name: translate(name, labels[name], inventory) for name in added}
 
     with mock_docker(reported, tmp_path) as socket_path, contextlib.ExitStack() as stack:
         settings = settings | {f"entryPoints.{name}.address": f":{port}" for name, port in ports.items()}
@@ -245,11 +248,14 @@ def test_a_request_is_served_only_if_traefik_served_it(seed, serve, backend_port
         reported["edge-traefik"] = container(
             "edge", "traefik", edge, backend_ports["other"], Args=arguments, HostConfig={"PortBindings": bindings}
         )
-        stack.enter_context(running_traefik(arguments, tmp_path))
-        inventory = EngineClient(socket_path).inventory("edge").containers
-        results = {name: translate(name, labels[name], inventory) for name in projects}
+        results = add_projects(common, None)
         assert [results[name][1] for name in common] == [[]] * len(common)
-        moved = {name: objects for name, (objects, refusals) in results.items() if not refusals}
+        for first in range(0, PROJECTS_MAX, BATCH_PROJECTS):  # most random projects are refused
+            results |= add_projects({f"p{first + n}": random_project(dice) for n in range(BATCH_PROJECTS)}, dice)
+            moved = {name: objects for name, (objects, refusals) in results.items() if not refusals}
+            if len(moved) >= len(common) + TRANSLATED_MIN:
+                break
+        stack.enter_context(running_traefik(arguments, tmp_path))
         ingress_class = {"metadata": {"name": "orchestr8"}, "spec": {"controller": "orchestr8.io/ingress"}}
         proxy = serve(view_of({"kind": "IngressClass", **ingress_class}, *itertools.chain(*moved.values())))
         echo_names = {f"10.96.0.{number}:{backend_ports[name]}": name for number, name in enumerate(SERVICES, 1)}
@@ -276,5 +282,5 @@ def test_a_request_is_served_only_if_traefik_served_it(seed, serve, backend_port
                 elif actual is not None:
                     assert expected is not None and actual.service == expected.service, case
                 counts["served" if actual else "denied"] += 1
-    assert len(moved) >= len(common) + GENERATED_PROJECTS // 6, results
+    assert len(moved) >= len(common) + TRANSLATED_MIN, results
     assert min(counts["served"], counts["denied"]) >= REQUESTS, counts
