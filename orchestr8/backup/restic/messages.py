@@ -115,10 +115,14 @@ class BackupRequest(ListRequest, frozen=True, kw_only=True):
 
 
 class PruneRequest(ListRequest, frozen=True, kw_only=True):
-    """Applies ``keep`` to the backups of one volume. The backups of earlier volumes of the claim are left alone."""
+    """Applies ``keep`` to the backups of one volume. The backups of earlier volumes of the claim are left alone.
+
+    ``keep`` was computed when the backup ``newest`` was the last one. A manual backup may have finished since then.
+    """
 
     volume_uid: str
     keep: Retention
+    newest: str = ""
 
 
 class VerifyRequest(ListRequest, frozen=True, kw_only=True):

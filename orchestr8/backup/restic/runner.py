@@ -213,10 +213,10 @@ class Restic:
         if not set(labels) <= set(backup.tags):
             await self._past_stale_locks(functools.partial(save_note, self._invocation, backup, labels))
 
-    async def prune(self, volume_uid: str, keep: Retention) -> list[BackupRecord]:
+    async def prune(self, volume_uid: str, keep: Retention, newest: str = "") -> list[BackupRecord]:
         """Forget and return the expired backups of one volume, and free their space and that of interrupted runs."""
         snapshots = await self.list_snapshots(must_be_complete=True)
-        await self._forget(expired := expired_snapshots(snapshots, volume_uid, keep))
+        await self._forget(expired := expired_snapshots(snapshots, volume_uid, keep, newest))
         forgotten = {each.id for each in expired[:_FORGET_MAX]}
         return [each.to_record() for each in tags.complete_backups(snapshots) if each.id in forgotten]
 

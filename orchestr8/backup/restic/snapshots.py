@@ -103,17 +103,21 @@ def complete_backups(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     return sorted(complete, key=lambda each: each.order)
 
 
-def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Retention) -> list[Snapshot]:
+def expired_snapshots(
+    snapshots: Sequence[Snapshot], volume_uid: str, keep: Retention, newest: str = ""
+) -> list[Snapshot]:
     """Return the snapshots of one volume to forget. The newest backup, and any run that began after it, always stay.
 
     Newer backups may hold corrupt databases, so two more stay: the newest whose databases passed a trial restore, and
-    the newest that there is no reason to doubt.
+    the newest that there is no reason to doubt. Backups after the one with the ID ``newest`` are kept in addition.
     """
     own = [each for each in snapshots if each.tag(RUN) and each.tag(VOLUME) == volume_uid]
     newest_first = complete_backups(own)[::-1]
     if not newest_first:
         return []
-    kept = newest_first[: max(keep.last, 1)]
+    later_count = next((index for index, each in enumerate(newest_first) if each.id.startswith(newest)), 0)
+    keep = msgspec.structs.replace(keep, hourly=keep.hourly + later_count)
+    kept = newest_first[: max(keep.last, 1) + later_count]
     kept += [each for each in newest_first if SOUND in each.tags][:1]
     kept += [each for each in newest_first if not _is_doubtful(each)][:1]
     # After a step back, either the old or the new time may be the wrong one, so each side gets the whole policy.

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from orchestr8.api.storage.backup_policy import COMMAND, RETENTION
+from orchestr8.api.storage.backup_policy import COMMAND, RETENTION, SCHEDULE
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
@@ -30,46 +31,118 @@ def block_pruning(node: Host, namespace: str) -> None:
     node.run(["nft", "-f", "-"], input=f"table inet prune\ndelete table inet prune\ntable inet prune {{ {chain}; }}\n")
 
 
+class Backups:
+    """The backups of the claim ``data``."""
+
+    def __init__(self, cluster: Cluster, space: Space) -> None:
+        self._cluster, self._space = cluster, space
+
+    def volume(self, *words: str) -> str:
+        return self._cluster.cli("volume", *words, "-n", self._space.name, timeout_seconds=180)
+
+    def annotate(self, name: str, value: str) -> None:
+        self._space.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {name: value}}})
+
+    def status(self) -> Any:
+        return json.loads(volume_of(self._space, "data")["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
+
+    def ids(self) -> list[str]:
+        return [each["id"] for each in json.loads(self.volume("list-backups", "data", "-o", "json"))["backups"]]
+
+    def make_due(self) -> None:
+        """Move the last failure into the past, so that the leader retries without its usual delay."""
+        aged = json.dumps({**self.status(), "failure": {"at": "2020-01-01T00:00:00Z", "error": "earlier"}})
+        name = volume_of(self._space, "data")["metadata"]["name"]
+        self._cluster.kubectl("annotate", "--overwrite", "pv", name, f"{BACKUP_STATUS}={aged}")
+
+    def make_scheduled(self) -> str:
+        """Return the ID of a new scheduled backup. The prune that follows it may still be running."""
+        previous = self.status()["last"]["id"]
+        self.make_due()
+        made = until("a backup is made", self.status, holds=lambda it: it["last"]["id"] != previous, seconds=120)
+        return made["last"]["id"]
+
+    def operations(self) -> list[Any]:
+        """Return the statuses of the scheduled and manual backups."""
+        listed = self._cluster.api.items(f"/apis/ops.orchestr8.io/v1/namespaces/{self._space.name}/operations")
+        return [each.get("status", {}) for each in listed if each["spec"]["type"] == "Backup"]
+
+    def wait_until_finished(self, backup_id: str) -> None:
+        """The operation of a scheduled backup includes its prune."""
+        until(
+            f"the operation that made {backup_id} has finished",
+            self.operations,
+            holds=lambda statuses: any(each.get("result", {}).get("id") == backup_id for each in statuses),
+            seconds=120,
+        )
+
+
+def wait_for_a_long_enough_hour() -> None:
+    """A week's first backup and each hour's last one always stay, so a backup expires only with another in its hour."""
+    until("the hour is not about to end", lambda: time.time() % 3600, holds=lambda it: it < 3540, seconds=90)
+
+
+def test_manual_backup_during_a_scheduled_one_displaces_no_earlier_one(
+    cluster: Cluster, space: Space, s3: Garage
+) -> None:
+    def wait_until_reading(count: int) -> None:
+        until(
+            f"{count} backups have been sent to the node",
+            backups.operations,
+            holds=lambda statuses: sum(each.get("step") == "reading the files" for each in statuses) == count,
+        )
+
+    backups = Backups(cluster, space)
+    space.create(claim("data"), user("db", "data"))
+    runs(space, "db")
+    backups.annotate(RETENTION, "last=1")
+    backups.annotate(SCHEDULE, "@every 24h")  # so that the first backup, which always stays, is not a manual one
+    until("a backup is verified", backups.status, holds=lambda it: "verified" in it, seconds=180)
+    wait_for_a_long_enough_hour()
+    backups.volume("backup", "data")
+    earlier = backups.ids()
+
+    # The node runs the manual backup after the scheduled one and before its prune, while the leader lists the backups.
+    cluster.lab.fault(node_of(volume_of(space, "data")), f"tcp sport {s3.port} counter drop")
+    backups.make_due()
+    wait_until_reading(1)
+    with ThreadPoolExecutor(1) as pool:
+        manual = pool.submit(backups.volume, "backup", "data")
+        try:
+            wait_until_reading(2)
+        finally:
+            cluster.lab.heal()
+        manual.result()
+    backups.wait_until_finished(backups.ids()[-2])
+    assert backups.ids()[:-2] == earlier
+
+
 @pytest.mark.three_masters
 def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, s3: Garage, tmp_path: Path) -> None:
-    def volume(*words: str) -> str:
-        return cluster.cli("volume", *words, "-n", space.name, timeout_seconds=180)
-
-    def set_command(command: str) -> None:
-        space.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {COMMAND: command}}})
-
-    def status() -> Any:
-        return json.loads(volume_of(space, "data")["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
-
-    def make_due() -> None:
-        """Move the last failure into the past, so that the leader retries without its usual delay."""
-        aged = json.dumps({**status(), "failure": {"at": "2020-01-01T00:00:00Z", "error": "earlier"}})
-        cluster.kubectl("annotate", "--overwrite", "pv", stored["metadata"]["name"], f"{BACKUP_STATUS}={aged}")
-
     def restic_pids() -> set[str]:
         pattern = "restic.* (snapshots|backup|forget|prune)"  # a backup first lists the snapshots
         return set(cluster.lab[node].run(["pgrep", "-f", pattern], check=False).stdout.split())
 
+    backups = Backups(cluster, space)
     space.create(claim("data"), user("db", "data"))
     runs(space, "db")
-    stored = volume_of(space, "data")
-    node = node_of(stored)
-    set_command("exit 7")
+    node = node_of(volume_of(space, "data"))
+    backups.annotate(COMMAND, "exit 7")
     until("the volume is created", lambda: volume_of(space, "data"), holds=lambda it: "orchestr8.io/made" in str(it))
     with pytest.raises(LabFailed, match="exited with code 7"):
-        volume("backup", "data")
+        backups.volume("backup", "data")
 
     # The node receives nothing from S3, so restic is certain to be running when the leader and then the node die.
-    set_command("echo dumped > /data/dump")
+    backups.annotate(COMMAND, "echo dumped > /data/dump")
     cluster.lab.fault(node, f"tcp sport {s3.port} counter drop")
-    make_due()
+    backups.make_due()
     first = until("the leader starts restic", restic_pids, holds=bool, seconds=60)
     cluster.kill(cluster.leader(), "master")
     until("the new leader starts again", restic_pids, holds=lambda pids: pids and not pids & first, seconds=90)
     cluster.lab[node].power_off()
-    failed = until("the run fails", status, holds=lambda it: it["failure"]["error"] != "earlier", seconds=90)
+    failed = until("the run fails", backups.status, holds=lambda it: it["failure"]["error"] != "earlier", seconds=90)
     assert "last" not in failed
-    assert json.loads(volume("list-backups", "data", "-o", "json")) == {"backups": []}
+    assert json.loads(backups.volume("list-backups", "data", "-o", "json")) == {"backups": []}
 
     cluster.repair()
     until(
@@ -78,23 +151,23 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
         holds=bool,
         seconds=90,
     )
-    make_due()
-    done = until("a backup is verified", status, holds=lambda it: "verified" in it, seconds=180)
+    backups.make_due()
+    done = until("a backup is verified", backups.status, holds=lambda it: "verified" in it, seconds=180)
     assert ("failure" in done, done["verified"].get("error")) == (False, None)
     event_when(space, "data", "BackupVerified", done["last"]["id"])
     assert "BackupPruneFailed" not in space.events("data")
-    # A week's first backup and each hour's last one always stay, so pruning needs another in the manual one's hour.
-    until("the hour is not about to end", lambda: time.time() % 3600, holds=lambda it: it < 3540, seconds=90)
-    make_due()
-    until("another backup is made", status, holds=lambda it: it["last"]["id"] != done["last"]["id"], seconds=90)
-    assert volume("backup", "data").endswith("(live copy)\n")
-    scheduled, _, manual = volume("list-backups", "data").splitlines()[1:]
+    wait_for_a_long_enough_hour()
+    backups.wait_until_finished(backups.make_scheduled())
+    assert backups.volume("backup", "data").endswith("(live copy)\n")
+    scheduled, _, manual = backups.volume("list-backups", "data").splitlines()[1:]
     assert (scheduled.split()[0], scheduled.split()[-2:]) == (done["last"]["id"], ["scheduled", "current"])
     assert manual.split()[-2:] == ["manual", "current"]
 
+    expected = [scheduled.split()[0], manual.split()[0]]
+
     def start_pruning() -> None:
         block_pruning(cluster.lab[node], space.name)
-        make_due()
+        expected.append(backups.make_scheduled())
         until(
             "restic is halfway through a prune",
             lambda: cluster.lab[node].run(["nft", "list table inet prune"]).stdout,
@@ -102,7 +175,7 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
             seconds=120,
         )
 
-    space.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {RETENTION: "last=1"}}})
+    backups.annotate(RETENTION, "last=1")
     start_pruning()
     cluster.kill(cluster.leader(), "master")
     until("the node stops restic", restic_pids, holds=lambda pids: not pids, seconds=60)
@@ -110,8 +183,7 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     start_pruning()
     cluster.lab[node].power_off()
     cluster.repair()
-    kept = [each["id"] for each in json.loads(volume("list-backups", "data", "-o", "json"))["backups"]]
-    assert (len(kept), kept[:2]) == (4, [scheduled.split()[0], manual.split()[0]])
+    assert backups.ids() == expected
 
     key = tmp_path / "key"
     key.write_text(cluster.masters[0].run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)

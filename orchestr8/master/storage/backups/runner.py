@@ -132,7 +132,8 @@ class BackupRunner:
             keep = msgspec.structs.replace(
                 keep, last=max(keep.last, count_needed_backups(backups, clock.settled_now()))
             )
-            request = restic_rpc.PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
+            uid, newest = bound.volume.metadata.uid, backups[-1].id if backups else ""
+            request = restic_rpc.PruneRequest(repository=repository, volume_uid=uid, keep=keep, newest=newest)
             for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
                 data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)
                 await record_purge(self._deps, data, hook.BACKUP_USER, self._node, bound.claim)

@@ -115,7 +115,7 @@ class VolumeBackupService:
     async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
         async def work(on_progress: OnProgress) -> list[BackupRecord]:
             async with self._turn(self._background, request.repository) as restic:
-                return await restic.prune(request.volume_uid, request.keep)
+                return await restic.prune(request.volume_uid, request.keep, request.newest)
 
         deleted = await _with_progress(stream, ResticResponse, work)
         await stream.send(ResticResponse(result=dict.fromkeys(each.id for each in deleted)))

@@ -73,6 +73,12 @@ def test_backups_from_both_sides_of_a_step_back_do_not_displace_each_other() -> 
     assert [each.id for each in expired] == ["files1", "receipt1", "files400", "receipt400"]
 
 
+@pytest.mark.parametrize("keep", [msgspec.structs.replace(NOTHING, last=2), msgspec.structs.replace(NOTHING, hourly=2)])
+def test_backups_after_the_masters_listing_displace_none_that_it_wanted_to_keep(keep: Retention) -> None:
+    snapshots = [each for day in range(1, 6) for each in run(day)]
+    assert [each.id for each in expired_snapshots(snapshots, "v", keep, "files3")] == ["files1", "receipt1"]
+
+
 def test_jump_forward_prunes_nothing_that_the_policy_had_kept() -> None:
     snapshots = [each for day in range(220) for each in run(day)]
     expired = set(expired_snapshots(snapshots, "v", Retention()))

@@ -172,6 +172,7 @@ async def test_volume_is_backed_up_daily_and_verified_at_first_and_then_monthly(
     assert world.health().state == "Ok"
     assert {event.reason for event in world.store.view().list(Event)} == {"BackedUp", "BackupVerified"}
     assert await world.lead(2 * DAY) == ["create", "prune"] * 2
+    assert [each["newest"] for each in world.params("backup.prune")] == ["b1", "b2"]
     await trio.sleep(29 * DAY)
     assert world.health().state == "Old"
     assert await world.lead(5 * MINUTE) == ["create", "prune", "verify"]  # the missed runs are made up once
