@@ -178,6 +178,7 @@ async def test_rejected_build_says_why_after_its_pod_is_gone_and_can_be_repeated
         await node._follow("full", BuildParams(pod_uid="uid-full", context=CONTEXT, dockerfile="1"))
         assert "The node had condition: [DiskPressure]" in node.error("full")
 
+        await cluster.until(lambda: cluster.condition("DiskFilling") == "True")  # it is reported after DiskPressure
         host.storage_available_bytes = plenty
         await cluster.until(lambda: cluster.condition("DiskFilling") != "True")
         await node.request("again", "shop", 1)
