@@ -261,7 +261,8 @@ database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
 	@$(BIN)/python -m tests.cluster.dashboard.browser
 
 # The replicated parts run their masters and a registry on this host.
-vm-images: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages)
+vm-images: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages) \
+           $(if $(findstring ufw,$(ONLY)),.tmp/docker-compose)
 	@$(BIN)/python -m tests.vm.prepare $(ONLY)
 
 vm-packages:
