@@ -25,6 +25,7 @@ class ServiceRevisions(NamedTuple):
 class ProjectRollback(NamedTuple):
     """``added`` has the workloads that the release created. They keep running, because a rollback deletes nothing."""
 
+    released_at: str
     release: str
     targets: dict[str, Revision]
     added: list[str]
@@ -35,7 +36,7 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
     last = max((_stamp(each.workload["metadata"]) for each in services.values()), default=("", ""))
     if not any(last):
         raise NotFound(f"app/{name} has no record of which services were released together. {_ALONE}")
-    plan = ProjectRollback(last[1], {}, [])
+    plan = ProjectRollback(*last, {}, [])
     for key, (workload, revisions, never_served) in services.items():
         if _stamp(workload["metadata"]) != last:
             continue

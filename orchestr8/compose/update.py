@@ -17,7 +17,7 @@ from orchestr8.applications.plan import (
     object_key,
 )
 from orchestr8.applications.project_request import UpOptions
-from orchestr8.applications.update import CLAIM
+from orchestr8.applications.update import CLAIM, writable_volumes
 from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.frontend import PROXY_PORTS
@@ -29,17 +29,20 @@ _FILE_KINDS = ("Secret", "ConfigMap")
 
 
 class ProjectUpdate:
-    """``live`` has the objects with the project's label. ``kept_files`` are those that a rollback may need."""
+    """``live`` has the objects with the project's label. ``kept_files`` are those that a rollback may need.
+
+    `deploy` has no ``up``, and always removes the *orphans*: the objects of services that have left the files.
+    """
 
     def __init__(
         self,
         conversion: ProjectConversion,
         live: Mapping[ObjectKey, Object],
         kept_files: Collection[ObjectKey],
-        up: UpOptions,
+        up: UpOptions | None,
     ) -> None:
         self._conversion, self._converted, self._live = conversion, conversion.objects, live
-        self._kept_files, self._up = kept_files, up
+        self._kept_files, self._removes_orphans = kept_files, up is None or up.remove_orphans
         pods = self._converted.pods
         self._owners = {label_value(name): owner for owner, group in pods.items() for name in group.members}
         wanted = set(map(object_key, [*self._converted.objects, *conversion.route_objects]))
@@ -51,7 +54,8 @@ class ProjectUpdate:
         """Raises Conflict."""
         converted, conversion = self._converted, self._conversion
         own = [each for objects in converted.services.values() for each in objects]
-        stopped = [*self._split_workloads(), *(self._orphans if self._up.remove_orphans else ())]
+        removed, in_the_way = self._orphans if self._removes_orphans else [], self._orphans_in_the_way()
+        stopped = [*self._split_workloads(), *(each for each in removed if service_of(each) in in_the_way)]
         unused = [each for each in self._unwanted if service_of(each) in self._owners and each not in stopped]
         workloads = [self._workload(owner, unused, stopped) for owner in converted.pods]
         mounted = {name for each in workloads for name in claims_in(each.objects[-1])}
@@ -70,9 +74,12 @@ class ProjectUpdate:
             ],
             workloads=workloads,
             leftovers=[
-                Removal.of(each)
-                for each in unused
-                if not _must_go_first(each) and object_key(each) not in self._kept_files
+                *(Removal.of(each) for each in removed if each not in stopped),
+                *(
+                    Removal.of(each)
+                    for each in unused
+                    if not _must_go_first(each) and object_key(each) not in self._kept_files
+                ),
             ],
             main=main[1] if main[0] == "Deployment" else "",
             hosts=conversion.hosts,
@@ -81,16 +88,25 @@ class ProjectUpdate:
 
     def warnings(self) -> Iterator[str]:
         yield from self._converted.warnings
-        if self._orphans and not self._up.remove_orphans:
+        if self._orphans and not self._removes_orphans:
             names, metadata = sorted(set(map(service_of, self._orphans))), self._orphans[0]["metadata"]
             project = metadata["labels"].get(PROJECT_LABEL)  # `down` leaves the routes, which lack this label
             down = f"down -p {project} -n {metadata['namespace']} {' '.join(names)}"
             command = f"orchestr8 compose {down if project else 'up --remove-orphans'}"
             yield f"{', '.join(names)}: no longer in the files but still running. To remove: {command}"
         mounted = {name for objects in self._converted.services.values() for name in claims_in(objects[-1])}
-        for workload in (each for each in self._running if service_of(each) in self._owners):
-            for name in sorted(claims_in(workload) - mounted):
-                yield f"{service_of(workload)} no longer mounts the claim {name}, which keeps its data"
+        for workload in self._running:
+            if service_of(workload) in self._owners or (self._removes_orphans and workload in self._orphans):
+                for name in sorted(claims_in(workload) - mounted):
+                    yield f"{service_of(workload)} no longer mounts the claim {name}, which keeps its data"
+
+    def _orphans_in_the_way(self) -> set[str]:
+        """Return the removed services that may hold the data or ports of a successor, as after a change of name.
+
+        The others run until the release has succeeded, because the old pods may still call them.
+        """
+        mounted = {name for objects in self._converted.services.values() for name in claims_in(objects[-1])}
+        return {service_of(each) for each in self._orphans if _is_exclusive(each, mounted)}
 
     def _workload(self, owner: str, unused: list[Object], stopped: list[Object]) -> PlannedWorkload:
         converted, seconds = self._converted, self._conversion.unhealthy_seconds
@@ -124,10 +140,21 @@ class ProjectUpdate:
             owner, *others = services_in(workload["spec"]["template"])
             if leaving := [name for name in others if label_value(self._owners.get(name, owner)) != owner]:
                 is_orphan = owner not in self._conversion.known
-                if owner not in self._owners and not (is_orphan and self._up.remove_orphans):
+                if owner not in self._owners and not (is_orphan and self._removes_orphans):
                     advice = "add --remove-orphans" if is_orphan else f"update {owner} in the same command"
                     raise Conflict(f"{leaving[0]} still runs in the pod of {owner}: {advice}")
                 yield workload
+
+
+def _is_exclusive(orphan: Object, claims: set[str]) -> bool:
+    """Return whether the object uses a node's ports or paths, one of the claims, or a route."""
+    if orphan["kind"] not in WORKLOAD_KINDS:
+        return bool(orphan["kind"] == "Ingress" or orphan.get("spec", {}).get("type") == "LoadBalancer")
+    pod = orphan["spec"]["template"]["spec"]
+    has_host_ports = any("hostPort" in port for each in pod["containers"] for port in each.get("ports", ()))
+    written = (each for each in pod.get("volumes", ()) if each["name"] in writable_volumes(pod))
+    has_shared_files = any("persistentVolumeClaim" not in each for each in written)
+    return bool(pod.get("hostNetwork") or has_host_ports or has_shared_files or claims_in(orphan) & claims)
 
 
 def _must_go_first(unused: Object) -> bool:

@@ -41,6 +41,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history.recorder import History
+from orchestr8.master.history.removed_services import check_no_removed_services
 from orchestr8.master.history.rollouts import Rollout, rollouts
 from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.storage.rollback.notes import check_claims_exist
@@ -133,6 +134,7 @@ async def _project_plan(history: History, deps: FeatureDeps, call: Call) -> dict
             workloads[text], services[text] = workload, ServiceRevisions(document, revisions, unserved)
             await time_slice.pause_if_due()
     plan, steps = plan_project_rollback(name, services), []
+    check_no_removed_services(view, history.revisions, namespace, name, plan.released_at)
     warnings = [f"{each} was created by this release, and keeps running as it is" for each in plan.added]
     for text, revision in plan.targets.items():
         document, revisions, _ = services[text]

@@ -84,7 +84,7 @@ class ProjectPlanner(Planner):
             return ReleasePlan()
         await project_checks.check_conversion(api, conversion, self._live)
         conversion = await self._with_images(session, source, conversion)
-        update = ProjectUpdate(conversion, self._live, _files_of_revisions(api), up)
+        update = ProjectUpdate(conversion, self._live, _files_of_revisions(api), source.up)
         plan = update.plan()
         api.warn(*update.warnings())
         await project_checks.check_plan(api, source.name, plan, self._live)
