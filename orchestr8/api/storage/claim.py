@@ -11,6 +11,8 @@ from orchestr8.api.fields import ApiStruct, Quantity, Time, about, always, empty
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 
 PROTECTION = "kubernetes.io/pvc-protection"  # finalizer that keeps a claim while a pod uses it
+# Annotation from `compose down -v`. It has the claim's UID, so that it says nothing about a reverted claim.
+DISCARDED_BY_DOWN = "compose.orchestr8.io/discarded"
 
 
 class TypedLocalObjectReference(ApiStruct, frozen=True, kw_only=True):

@@ -19,6 +19,12 @@ from orchestr8.util.terminal_text import sanitized
 
 RESTORE, IGNORE = "restore", "ignore"
 
+deleted_data_option = click.option(
+    "--deleted-data",
+    type=click.Choice((RESTORE, IGNORE)),
+    help="What to do if a new claim's name has data in the trash or the backup target; default: ask.",
+)
+
 
 def release_asking_about_data(
     cluster: Cluster,

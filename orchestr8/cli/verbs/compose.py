@@ -10,12 +10,15 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
+from orchestr8.api.patch import MERGE_PATCH
+from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
 from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.app_releases import run_release
 from orchestr8.cli.builds.compose import build_request, services_without_image
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, with_cluster
 from orchestr8.cli.deployment.branch import warn_if_following
+from orchestr8.cli.deployment.deleted_data import IGNORE, deleted_data_option, release_asking_about_data
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.objects.changes import ChangeSender
@@ -138,6 +141,7 @@ def compose(**_: Any) -> None:
 )
 @click.option("--force-recreate", is_flag=True, help="Replace the pods even if nothing has changed; data is kept.")
 @click.option("--allow-data-loss", is_flag=True, help="Replace pods that keep an image's VOLUME outside any claim.")
+@deleted_data_option
 @click.option("--build", is_flag=True, help="Build the services that have a `build` section on a node.")
 @click.option("--local", is_flag=True, help="With --build, use Docker or Podman on this machine.")
 @click.option("--no-cache", is_flag=True, help="With --build, pull the base images and run every step again.")
@@ -175,18 +179,19 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
     builds = {
         name: build_request(project, name, local=options["local"], no_cache=options["no_cache"]) for name in names
     }
-    request = replace(prepare_release(objects, request, builds, dry_run=options["dry_run"]), deleted_data="warn")
+    request = prepare_release(objects, request, builds, dry_run=options["dry_run"])
     if options["dry_run"]:
+        request = replace(request, deleted_data="ignore" if options["deleted_data"] == IGNORE else "warn")
         show_preview(objects, ChangeSender(None, "client"), request)
     else:
-        run_release(cluster, request)
+        release_asking_about_data(cluster, request, options["deleted_data"])
         show_pods(objects, services)
 
 
 def _move_from_docker(cluster: Cluster, seconds: float, options: dict[str, Any], services: Sequence[str]) -> None:
     from orchestr8.cli.from_docker.command import MoveCommand  # imported late: it needs ctypes and a Linux host
 
-    others = ("bind_node", "build", "force_recreate", "allow_data_loss", "remove_orphans")
+    others = ("bind_node", "build", "force_recreate", "allow_data_loss", "remove_orphans", "deleted_data")
     flags = [f"--{name.replace('_', '-')}" for name in others if options[name]]
     if given := [*services, *flags, *(["--pull"] if options["pull"] != "policy" else [])]:
         raise click.UsageError(f"--from-docker moves the whole project as it runs on this node: omit {given[0]}")
@@ -288,11 +293,23 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
     kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
     claims = [each["metadata"]["name"] for each in found if each["kind"] == CLAIM and volumes]
     announce_deletion(cluster, [objects.ref(CLAIM, name) for name in claims])
+    for each in found if volumes and not dry_run else ():
+        if each["kind"] == CLAIM:
+            _mark_discarded(objects, each)
     objects.delete([each for each in found if each not in kept], deadline, dry_run=dry_run)
     if kept:
         click.echo(f"volumes kept: {', '.join(each['metadata']['name'] for each in kept)} (-v deletes them)")
     if not found:
         click.echo(f"The project has no objects in namespace {cluster.namespace}.", err=True)
+
+
+def _mark_discarded(objects: ProjectObjects, claim: Object) -> None:
+    """Let the next `up` start with an empty volume. Without the mark it asks first."""
+    name, uid = claim["metadata"]["name"], claim["metadata"]["uid"]
+    patch = {"metadata": {"annotations": {DISCARDED_BY_DOWN: uid}}}
+    with contextlib.suppress(Forbidden, NotFound):
+        path = objects.cluster.path(objects.ref(CLAIM, name))
+        objects.cluster.api.request("PATCH", path, patch, content_type=MERGE_PATCH)
 
 
 @compose.command(epilog="Example: orchestr8 compose -f stack.yaml -p shop convert | orchestr8 apply -f -")

@@ -25,7 +25,7 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.databases.lookup import database_variables
 from orchestr8.cli.deployment.application import deploy_application
 from orchestr8.cli.deployment.branch import check_not_duplicate, follow_branch, is_git_url, parse_secret_keys
-from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
+from orchestr8.cli.deployment.deleted_data import deleted_data_option
 from orchestr8.cli.deployment.env_files import with_env_files
 from orchestr8.cli.deployment.hosts import parse_hosts, redirect_option
 from orchestr8.cli.deployment.lookup import ApplicationLookup, directory_name, is_project
@@ -106,11 +106,7 @@ Examples:
     help="Mount a persistent volume, such as /data:10Gi. Add more as NAME:MOUNT.",
 )
 @click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; default: one with snapshots.")
-@click.option(
-    "--deleted-data",
-    type=click.Choice((RESTORE, IGNORE)),
-    help="What to do if a new claim's name has data in the trash or the backup target; default: ask.",
-)
+@deleted_data_option
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )

@@ -39,6 +39,11 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 
+class ObjectHistory(Protocol):
+    async def deleted_version(self, key: Key) -> bytes:
+        """Return the JSON of an object whose last recorded change is its deletion, or else b""."""
+
+
 class WatchStream(Protocol):
     """Async iterator over batches of changes. ``anext`` raises Expired if the reader falls too far behind.
 
@@ -201,7 +206,7 @@ class ApiDeps(FeatureDeps):
     check_restart: Callable[[ApiDeps, PlannedRestart], Awaitable[None]] = field(default=_allow_restart)
     executor: FairExecutor | None = None
     oidc: OidcAuthenticator | None = None
-    history: object = None
+    history: ObjectHistory | None = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
 

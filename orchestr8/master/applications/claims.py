@@ -11,6 +11,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import BAD_OPTION, EARLIER_DATA, NOTE, RESTORE, TIMED_OUT, WORK_FAILED, RestoreParameters
+from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
 from orchestr8.api.storage.trash_messages import UNDELETE_ENTRY
 from orchestr8.api.storage.volume import AWAITS_RESTORE
 from orchestr8.api.validation import syntax
@@ -32,6 +33,7 @@ from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.storage.trash.earlier_data import EarlierDataSearch, find_earlier_data
+from orchestr8.store.command import Key
 from orchestr8.util.names import is_generated_for
 
 _START_EMPTY = "`--deleted-data ignore` to start empty"
@@ -39,11 +41,18 @@ _UNDELETE_SECONDS, _RECONNECT_SECONDS = 60.0, 20.0
 
 
 async def check_claims(
-    api: RequesterApi, new: Sequence[Document], used: Collection[str], choice: str, versioned: Collection[str] = ()
+    api: RequesterApi,
+    new: Sequence[Document],
+    used: Collection[str],
+    choice: str,
+    versioned: Collection[str] = (),
+    *,
+    is_up: bool = False,
 ) -> dict[str, EarlierData]:
     """Refuse a plan that endangers data, and return the data that each of its ``new`` claims is to get.
 
     ``used`` names the claims that the plan mounts, and ``versioned`` the databases whose version the user has chosen.
+    ``is_up`` is set for `compose up`, which starts afresh after `down -v`, as in Docker.
     """
     existing = {name: claim for name in sorted(used) if (claim := await api.find(CLAIM, name))}
     _check_copied(api.namespace, {name: _annotation(claim, COPY_STATE) for name, claim in existing.items()})
@@ -62,13 +71,21 @@ async def check_claims(
         name, database = claim["metadata"]["name"], claim["metadata"].get("labels", {}).get(DATABASE_LABEL)
         if database:
             check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
-        if choice == "ignore":
+        if choice == "ignore" or (choice != "restore" and is_up and await _was_discarded(api, name)):
             continue
         if places := await _find_for_new_claim(api, name, choice):
             found[name] = places
         elif database and database not in versioned:
             await _check_no_other_version(api, database, name)
     return _choose(api, found, choice)
+
+
+async def _was_discarded(api: RequesterApi, name: str) -> bool:
+    history = api.deps.history
+    if history is None or not (json := await history.deleted_version(Key(CLAIM, api.namespace, name))):
+        return False
+    claim = msgspec.json.decode(json)
+    return bool(_annotation(claim, DISCARDED_BY_DOWN) == claim["metadata"]["uid"])
 
 
 def _choose(api: RequesterApi, found: dict[str, list[EarlierData]], choice: str) -> dict[str, EarlierData]:

@@ -16,6 +16,7 @@ from orchestr8 import limits
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master.history.entry import DELETED
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
 from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, retention_cutoff_millis
 from orchestr8.master.history.revisions import revision_of
@@ -24,6 +25,7 @@ from orchestr8.master.state.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
 from orchestr8.rpc.methods import ReplyStream, RpcStream
 from orchestr8.rpc.service import MASTERS, RpcService
+from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 from orchestr8.util.clock import Clock
 from orchestr8.util.retries import Backoff
@@ -87,6 +89,11 @@ class History:
                 if size_bytes > _BYTES_AT_ONCE:
                     break
             await trio.lowlevel.checkpoint()
+
+    async def deleted_version(self, key: Key) -> bytes:
+        await self.catch_up()
+        entries = self.revisions.of(key)
+        return entries[-1].before if entries and entries[-1].reason == DELETED else b""
 
     async def run(self, others: MasterStreams) -> None:
         """Maintain the history until cancelled."""

@@ -84,6 +84,31 @@ async def test_compose_project_gets_its_deleted_volume_back(tmp_path, autojump_c
         assert cluster.storage.read("site") == ["start", "start"]
 
 
+async def test_compose_up_starts_beside_deleted_data_only_after_down_v(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        service = {"image": cluster.push("registry.test/web:1", COUNTS_STARTS), "volumes": ["site:/data"]}
+        (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": service}, "volumes": {"site": {}}}))
+        compose = f"compose -f {tmp_path}/compose.yaml -p shop -n default"
+        await cluster.run(f"{compose} up")
+        await cluster.run(f"{compose} down -v")
+        await cluster.run(f"{compose} up")
+        await cluster.run(f"{compose} up --force-recreate")
+        assert cluster.storage.read("site") == ["start", "start"]
+
+        await cluster.run("delete deploy/web pvc/site")
+        assert "--deleted-data restore" in await cluster.fail(f"{compose} up", 2)
+        assert not cluster.view.list(PersistentVolumeClaim) and not cluster.view.list(Deployment)
+        await cluster.run(f"{compose} up --deleted-data restore")
+        assert cluster.storage.read("site") == ["start"] * 3
+
+        await cluster.run(f"{compose} down -v")
+        await cluster.run("revert pvc/site --yes")
+        await cluster.run("delete pvc/site")
+        assert "--deleted-data restore" in await cluster.fail(f"{compose} up", 2)
+        await cluster.run(f"{compose} up --deleted-data ignore")
+        assert cluster.storage.read("site") == ["start"]
+
+
 async def test_revert_restores_every_claim_although_its_pod_is_already_waiting(tmp_path, autojump_clock):
     """The leader creates all volumes before it fills them, so the pod reaches the node before the last one is back."""
     names = [f"data-{number}" for number in range(4)]
