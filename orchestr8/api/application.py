@@ -116,6 +116,7 @@ class ApplicationSpec(_Fields, frozen=True):
     env: dict[str, str] = {}
     env_from: tuple[str, ...] = ()
     volumes: tuple[VolumeSpec, ...] = ()
+    ephemeral_paths: tuple[str, ...] = ()
     databases: dict[str, str] = {}
     workers: tuple[WorkerSpec, ...] = ()
     cron_jobs: tuple[ScheduledCommand, ...] = ()
