@@ -16,6 +16,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 
 PROVISIONER = "orchestr8.io/local"  # a directory on a node's disk, created and removed by that node
 DISK_PROVISIONER = "orchestr8.io/disk"  # likewise, but a file system of its own with a size limit
+HOST_PROVISIONER = "orchestr8.io/host-directory"  # a directory that a user chose, which is never removed
 LOCAL_CLASS, DISK_CLASS = "local", "disk"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"  # annotation
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"  # annotation of a volume provisioned for a claim
