@@ -142,13 +142,17 @@ class ReleaseSummary(_Fields, frozen=True):
 
 
 class FollowedImage(_Fields, frozen=True):
-    """``waiting`` is the tag's new digest. The ``seen`` digests have run or were tried, so they start no release."""
+    """``waiting`` is the tag's new digest. The ``seen`` digests have run or were tried, so they start no release.
+
+    ``is_monitored`` means that a label forbids its release.
+    """
 
     name: str
     waiting: str = ""
     since: dt.datetime | None = None
     seen: tuple[str, ...] = ()
     error: str = ""
+    is_monitored: bool = False
 
 
 class ApplicationStatus(_Fields, frozen=True):
@@ -158,6 +162,7 @@ class ApplicationStatus(_Fields, frozen=True):
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``updater`` is the encrypted user as whom new digests are released.
+    ``released_versions`` has digests of the images that releases have given each workload, newest first.
     """
 
     observed_generation: int = 0
@@ -177,6 +182,7 @@ class ApplicationStatus(_Fields, frozen=True):
     writer: str = ""
     held_for: str = ""
     kept_options: str = ""
+    released_versions: dict[str, str] = {}
 
 
 class Application(msgspec.Struct, frozen=True):

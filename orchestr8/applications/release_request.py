@@ -47,6 +47,7 @@ class ReleaseRequest(
     - ``details``: what the client knows about the image.
     - ``release_command``: None keeps the remembered command, and "" removes it.
     - ``ignore_rehearsal``: a failed rehearsal is only a warning. No later release inherits this.
+    - ``again``: release this version even if it was rolled back, or has failed. No later release inherits this.
     - ``images``: the new image for each tag, in an automatic update. Only the leader sets it.
     - ``timeout_seconds``: the limit of the release command, and again of the rollout.
     """
@@ -60,6 +61,7 @@ class ReleaseRequest(
     deleted_data: Literal["refuse", "restore", "warn", "ignore"] = "ignore"
     release_command: _Text | None = None
     ignore_rehearsal: bool = False
+    again: bool = False
     updates: UpdateOptions = UpdateOptions()
     images: dict[str, str] = {}
     change_cause: Annotated[str, msgspec.Meta(max_length=CHANGE_CAUSE_CHARS)] = ""

@@ -117,6 +117,7 @@ Examples:
 @click.option("--rehearse/--no-rehearse", default=None, help="Try each release in a copy with the data first.")
 @click.option("--rehearse-path", multiple=True, metavar="URLPATH", help="Also request this page in a rehearsal.")
 @click.option("--ignore-rehearsal", is_flag=True, help="Roll out this release even if its rehearsal fails.")
+@click.option("--again", is_flag=True, help="Release this version even if it was rolled back, or has failed.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option(
@@ -313,6 +314,7 @@ def _release_request(
         application=with_env_files(app, [each or os.devnull for each in options["env_file"]]),
         release_command=options["release_command"] and options["release_command"].strip(),
         ignore_rehearsal=options["ignore_rehearsal"],
+        again=options["again"],
         updates=options["updates"],
         timeout_seconds=wait_seconds,
     )
