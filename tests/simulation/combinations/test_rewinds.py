@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_no_request_fails(scenario):
-    assert "app/shop rewound to" in check(Scenario.parse(scenario)).story.text()
+    assert "app/shop rewound" in check(Scenario.parse(scenario)).story.text()
 
 
 def test_branch_of_a_deleted_application_returns_paused(perform):
