@@ -80,12 +80,16 @@ async def check_claims(
     return _choose(api, found, choice)
 
 
-async def _was_discarded(api: RequesterApi, name: str) -> bool:
+async def _find_deleted(api: RequesterApi, name: str) -> Document:
+    """Return the last claim with this name as it was deleted, or {} if the history has none."""
     history = api.deps.history
-    if history is None or not (json := await history.deleted_version(Key(CLAIM, api.namespace, name))):
-        return False
-    claim = msgspec.json.decode(json)
-    return bool(_annotation(claim, DISCARDED_BY_DOWN) == claim["metadata"]["uid"])
+    json = await history.deleted_version(Key(CLAIM, api.namespace, name)) if history is not None else b""
+    return dict(msgspec.json.decode(json or b"{}"))
+
+
+async def _was_discarded(api: RequesterApi, name: str) -> bool:
+    claim = await _find_deleted(api, name)
+    return bool(claim and _annotation(claim, DISCARDED_BY_DOWN) == claim["metadata"]["uid"])
 
 
 def _choose(api: RequesterApi, found: dict[str, list[EarlierData]], choice: str) -> dict[str, EarlierData]:
@@ -109,7 +113,8 @@ async def _find_for_new_claim(api: RequesterApi, name: str, choice: str) -> list
     search = await _search(api, name, retry_seconds=0.0 if choice == "warn" else _RECONNECT_SECONDS)
     if search.unread:
         problem = f"cannot read {' or '.join(search.unread)}, which may have the data of an earlier claim {name}"
-        if choice == "restore" and not search.found:
+        had_data = choice == "refuse" and (await _find_deleted(api, name)).get("spec", {}).get("volumeName")
+        if (choice == "restore" or had_data) and not search.found:
             raise OperationFailed(problem, f"see `orchestr8 status` and deploy again, or use {_START_EMPTY}")
         api.warn(problem)
     return search.found

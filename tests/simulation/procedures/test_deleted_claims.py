@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request
@@ -107,6 +108,19 @@ async def test_compose_up_starts_beside_deleted_data_only_after_down_v(tmp_path,
         assert "--deleted-data restore" in await cluster.fail(f"{compose} up", 2)
         await cluster.run(f"{compose} up --deleted-data ignore")
         assert cluster.storage.read("site") == ["start"]
+
+
+async def test_deploy_does_not_start_empty_while_the_trash_with_its_data_is_unreachable(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        deploy = f"deploy --image {cluster.push('registry.test/db:1', COUNTS_STARTS)} --volume /data:32Mi"
+        await cluster.run(deploy)
+        node = cluster.pods()[0].spec.node_name
+        await cluster.run("delete deploy/db pvc/db-data")
+        await cluster.until(lambda _: not cluster.view.list(PersistentVolume))
+        await cluster.world.workers[node].lose_power()
+        assert f"cannot read the trash of {node}" in await cluster.fail(deploy)
+        assert not cluster.view.list(PersistentVolumeClaim)
+        await cluster.run(f"{deploy} --name neighbour")
 
 
 async def test_revert_restores_every_claim_although_its_pod_is_already_waiting(tmp_path, autojump_clock):
