@@ -96,13 +96,9 @@ def add(
         "severity": "failure" if failures_only else "",
         "format": "text" if text_only else format_ or "",
     }
-    response = _request(cluster, "POST", _path(cluster, name), keys)
+    _request(cluster, "POST", _path(cluster, name), keys)
     where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
     echo(f"channel {name} added; test it with: orchestr8 notify test {name}{where}")
-    if response.get("logs"):
-        echo(
-            f"Alerts about crashes include log lines. To omit them: orchestr8 notify logs {name}{where} --off", err=True
-        )
 
 
 @notify.command()

@@ -119,9 +119,9 @@ export default async function (page) {
 
 function scope(namespace) {
   const what = namespace === CLUSTER_NAMESPACE ? "the whole cluster" : `the namespace ${namespace}`;
-  const logs = "Alerts about crashes include log lines, if you may read them. To omit them, run ";
-  const off = `orchestr8 notify logs NAME --off${namespace === CLUSTER_NAMESPACE ? "" : ` -n ${quote(namespace)}`}`;
-  return h("p", { class: "muted" }, `The channel will receive alerts for ${what}. `, logs, h("code", off), ".");
+  const logs = "To include log lines in alerts about crashes, run ";
+  const on = `orchestr8 notify logs NAME${namespace === CLUSTER_NAMESPACE ? "" : ` -n ${quote(namespace)}`}`;
+  return h("p", { class: "muted" }, `The channel will receive alerts for ${what}. `, logs, h("code", on), ".");
 }
 
 function input(name, more) {

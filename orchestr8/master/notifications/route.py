@@ -16,7 +16,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.validation import syntax
-from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, TooManyRequests, Unavailable
+from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -27,7 +27,6 @@ from orchestr8.master.notifications.channels import (
     CLUSTER_NAMESPACE,
     SECRET_TYPE,
     Channel,
-    Settings,
     blocked_address_message,
     channels,
     check_channel_limit,
@@ -75,13 +74,7 @@ class NotificationRoute:
                 raise BadRequest(blocked_address_message(what))
         check_channel_limit(Counter(each.namespace for each in channels(deps.store.view())), namespace)
         secret = {"metadata": {"name": name}, "type": SECRET_TYPE, "stringData": texts}
-        response = await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret))
-        if isinstance(response, Response) and response.status < 300 and all(map(call.may, _log_permissions(settings))):
-            created = msgspec.json.decode(response.body)["metadata"]
-            with contextlib.suppress(Orchestr8Error):  # the channel exists, and works without logs
-                await crash_logs.set_owner(deps, created["uid"], created["resourceVersion"], call.identity)
-                return Response(status=response.status, body=b'{"logs":true}')
-        return _without_secret(response)
+        return _without_secret(await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret)))
 
     async def _test(self, deps: ApiDeps, channel: Channel) -> Response:
         """Send a test message.
@@ -104,16 +97,12 @@ class NotificationRoute:
         return json_response({"master": self._notifier.me, "error": error, "note": note})
 
 
-def _log_permissions(settings: Settings) -> list[Attributes]:
-    return [crash_logs.log_permission(each) for each in settings.namespaces or ("",)]
-
-
 async def _switch_logs(deps: ApiDeps, call: Call, channel: Channel) -> Response:
     if channel.settings is None:
         raise BadRequest(f"the channel is misconfigured: {channel.unusable}")
     is_on = call.request.method == "POST"
-    for permission in _log_permissions(channel.settings) if is_on else ():
-        call.require(permission)
+    for namespace in (channel.settings.namespaces or ("",)) if is_on else ():
+        call.require(crash_logs.log_permission(namespace))
     await crash_logs.set_owner(deps, channel.uid, channel.version, call.identity if is_on else None)
     return json_response({"logs": is_on})
 

@@ -37,10 +37,14 @@ async def test_logs_reach_only_the_channels_of_users_who_may_read_them(operating
         await run("create rolebinding secrets --role=secrets --user=reader --user=other --user=former")
         for user in ("reader", "former"):
             await run(f"create rolebinding {user} --role=logs --user={user}")
-        await run("notify add admin https://chat.test/admin")
+        for name in ("admin", "plain"):
+            await run(f"notify add {name} https://chat.test/{name}")
+        await run("notify logs admin")
         owners = {"reader": "reader", "other": "other", "former": "former", "edited": "reader", "off": "reader"}
         for name, user in owners.items():
             await run(f"notify add {name} https://chat.test/{name} -n default --as {user} --failures-only")
+            if user != "other":
+                await run(f"notify logs {name} -n default --as {user}")
         for name in ("applied", "adopted"):
             await run(f"create secret generic {name} --type={SECRET_TYPE} --from-literal=url=https://chat.test/{name}")
         await run("delete rolebinding former")
@@ -50,7 +54,7 @@ async def test_logs_reach_only_the_channels_of_users_who_may_read_them(operating
         assert "pods/log" in (await operator.attempt("notify logs other -n default --as other")).stderr
 
         await operator.apply(workload(command=CRASH))
-        await operator.until(lambda _: len(received) == 8)
+        await operator.until(lambda _: len(received) == 9)
         assert {name for name, body in received.items() if "SMTP_HOST" in body} == {"admin", "reader", "adopted"}
         alert = json.loads(received["reader"])
         assert alert["opened"][0]["logLines"] == ["starting", "SMTP_HOST is not set"]
@@ -66,6 +70,7 @@ async def test_revoking_a_user_stops_the_logs_that_a_group_allowed(operating, au
         await operator.run("create rolebinding ops --clusterrole=edit --group=ops")
         for user in ("jo", "kim"):
             await operator.run(f"notify add {user} https://chat.test/{user} -n default --as {user} --as-group ops")
+            await operator.run(f"notify logs {user} -n default --as {user} --as-group ops")
         await operator.run("certificate revoke kim")
         await operator.apply(workload(command=CRASH))
         await operator.until(lambda _: len(received) == 2)

@@ -68,8 +68,12 @@ class Master:
         path, patch = "/apis/orchestr8.io/v1/clustersettings/cluster", {"spec": {"authentication": {"jwt": entries}}}
         await self.api.request("PATCH", path, patch, content_type="application/merge-patch+json")
 
+    async def add_with_logs(self, **credentials):
+        await self.api.request("POST", CHAT, HOOK, **credentials)
+        await self.api.request("POST", f"{CHAT}/logs", **credentials)
+
     async def add_with_token(self):
-        await self.api.request("POST", CHAT, HOOK, who=None, authorization=f"Bearer {self.issuer.token(iat=100)}")
+        await self.add_with_logs(who=None, authorization=f"Bearer {self.issuer.token(iat=100)}")
 
     async def log_in(self, issued_at, *groups):
         await self.oidc.authenticate(self.issuer.token(iat=issued_at, groups=groups))
@@ -126,7 +130,7 @@ async def test_logs_stop_while_the_provider_is_removed(master):
 
 
 async def test_logs_stay_off_after_the_revocation_expires(autojump_clock, master, nursery):
-    await master.api.request("POST", CHAT, HOOK, who=CERTIFICATE)
+    await master.add_with_logs(who=CERTIFICATE)
     master.revoke()
     assert f"{JO} has lost access" in await master.logs()
     nursery.start_soon(master.notifier.lead, master.api.store)
@@ -140,7 +144,7 @@ async def test_logs_stay_off_after_the_revocation_expires(autojump_clock, master
 async def test_logs_stop_when_the_service_account_is_replaced(master):
     accounts, account = "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "ci"}}
     await master.api.request("POST", accounts, account)
-    await master.api.request("POST", CHAT, HOOK, who=ClientCertificate("system:serviceaccount:default:ci", ("ops",)))
+    await master.add_with_logs(who=ClientCertificate("system:serviceaccount:default:ci", ("ops",)))
     assert await master.logs() == "sent"
     await master.api.request("DELETE", f"{accounts}/ci")
     await master.api.request("POST", accounts, account)
