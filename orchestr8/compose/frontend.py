@@ -25,6 +25,7 @@ from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import annotation, service_of
 from orchestr8.compose.objects import Object, filled, ingress_name, labels, new_object
 from orchestr8.compose.project import Project, Service
+from orchestr8.compose.restrictions import restricting_labels
 from orchestr8.errors import BadRequest, Conflict
 
 _BACKEND = "compose.orchestr8.io/backend"  # on the Ingress's Service: the Compose service that it selects
@@ -70,6 +71,11 @@ def choose_frontend(project: Project, host: str, service: str, port: int | None,
         service = candidates[0] if len(candidates) == 1 else ""
     if service not in project.services:
         raise BadRequest(f"specify the service for {host} with --service: one of {', '.join(project.services)}")
+    if host and (label := next(restricting_labels(project, service), None)):
+        raise BadRequest(
+            f"services.{service}.labels.{label} may restrict access, but {host} would be open to everyone: omit the "
+            "host name and write an Ingress with that restriction (docs/guide/migrate-ingress.md), or remove the label"
+        )
     declared = _declared_ports(project, service)
     if port is None and live and service == earlier and annotation(live, _DECLARED) == str(declared):
         port = live["spec"]["ports"][0]["targetPort"]
