@@ -143,9 +143,9 @@ class ProjectImages:
             elif container.is_from_earlier_release:
                 findings.unsaved[name] = container, []
         if unknown := [name for name in requests if name not in {*findings.volumes, *findings.unsaved, *recorded}]:
-            why = "inspecting the image needs an upgraded node that is up, and permission to create pods"
-            self._session.warn(
-                f"{', '.join(unknown)}: data in an image's VOLUME is kept only if `volumes` lists it: {why}"
+            raise OperationFailed(
+                f"{', '.join(unknown)}: cannot find out where the image keeps its data; no service was changed",
+                "inspecting an image needs a node that is ready and can run the service, and permission to create pods",
             )
 
     def _add_findings(self, findings: ImageFindings, name: str, results: InspectionResults, is_recorded: bool) -> None:

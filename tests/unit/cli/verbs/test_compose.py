@@ -19,6 +19,7 @@ from click.testing import CliRunner, Result
 from orchestr8.api import kinds
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
+from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.workloads.replicas import Deployment
@@ -35,7 +36,8 @@ from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
 from orchestr8.master.applications import release
-from orchestr8.master.applications.planners import conversion, project_checks
+from orchestr8.master.applications.inspection import InspectingNodes
+from orchestr8.master.applications.planners import conversion, project_checks, project_images
 from orchestr8.master.leader_tasks import JOB_SOURCES
 from orchestr8.master.operations.runner import run_operations
 from tests.support.apiserver.kubectl import kubectl_for
@@ -123,7 +125,12 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def convert_in_process(message: bytes, user: str) -> bytes:
         return for_release.answer(message)
 
+    async def inspect_without_nodes(session, requests):
+        """These clusters have no node that can inspect an image. The simulation and the cluster tests do."""
+        return {} if InspectingNodes.of(session.view).older else dict.fromkeys(requests, ImageReport())
+
     monkeypatch.setattr(conversion, "run_child", convert_in_process)
+    monkeypatch.setattr(project_images, "inspect_images", inspect_without_nodes)
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     write({"compose.yaml": PROJECT})
@@ -267,7 +274,6 @@ async def test_force_recreate_replaces_chosen_services_and_those_that_restart_wi
         assert await shop.changes("up --force-recreate job") == ["job.batch/job deleted", "job.batch/job created"]
         assert await shop.changes("up") == []
         assert "require --build" in (await shop("up --local", code=2)).stderr
-        assert "needs an upgraded node" in (await shop("pull", code=1)).stderr
 
 
 async def test_docker_options_are_not_sent_to_a_node_of_an_earlier_release() -> None:
@@ -278,7 +284,8 @@ async def test_docker_options_are_not_sent_to_a_node_of_an_earlier_release() -> 
             write({"compose.yaml": one_service(keys)})
             assert "the version on old does not support" in (await shop("up", code=1)).stderr and not shop.names()
         write({"compose.yaml": one_service("")})
-        assert "web: data in an image's VOLUME is kept only if" in (await shop("up")).stderr
+        assert "web: cannot find out where the image keeps" in (await shop("up", code=1)).stderr
+        assert "needs an upgraded node" in (await shop("pull", code=1)).stderr and not shop.names()
 
 
 async def test_a_service_never_runs_in_two_pods_at_once() -> None:
