@@ -195,6 +195,16 @@ def test_changed_secret_and_moved_tag_reach_the_pods_and_their_followers(host: H
     assert host("orchestr8 logs job/now") == "v1 kept two\n"
 
 
+def test_files_with_secrets_stay_out_of_the_image(host: Host) -> None:
+    host.write_application("vault", "vault", more="COPY . /sent")
+    for name in (".env", "prod.env", "token", "public"):
+        host.write(f"vault/{name}", "KEY=value\n")
+    for options in ("--env-file vault/prod.env --build-secret id=token,src=vault/token", "--no-cache"):
+        host(f"orchestr8 deploy vault {options}")
+        sent = host("orchestr8 exec app/vault -- sh -c 'echo $KEY; ls -A /sent'").split()
+        assert {"value", "public"} <= set(sent) and not {".env", "prod.env", "token"} & set(sent)
+
+
 def test_other_application_and_second_volume_take_nothing_away(host: Host) -> None:
     host.write_application("shop/web", "shop")
     host.write_application("blog/web", "blog")

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.applications.plan import WORKLOAD_KINDS
@@ -11,7 +12,7 @@ from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.cli.builds.distribution import find_image_paths, stored_names
 from orchestr8.cli.builds.images import ImageBuild, has_earlier_build
 from orchestr8.cli.builds.request import BuildRequest
-from orchestr8.cli.builds.secrets import check_secrets, read_secret_file
+from orchestr8.cli.builds.secrets import check_secrets, local_paths, read_secret_file
 from orchestr8.cli.deployment.origin import commit_id
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_project import ProjectObjects
@@ -72,7 +73,15 @@ def _read_secret(project: Project, name: str) -> bytes:
     return os.fsencode(definition[VARIABLES][variable])
 
 
-def build_request(project: Project, name: str, *, local: bool, no_cache: bool) -> BuildRequest:
+def _secret_files(project: Project, env_files: Sequence[str]) -> tuple[Path, ...]:
+    of_services = (each["path"] for service in project.all_services.values() for each in service.get("env_file", ()))
+    of_secrets = (each["file"] for each in project.all_secrets.values() if "file" in each)
+    return tuple(local_paths((*env_files, *of_services, *of_secrets)))
+
+
+def build_request(
+    project: Project, name: str, env_files: Sequence[str], *, local: bool, no_cache: bool
+) -> BuildRequest:
     build = read_build(project, name)
     output.print_warnings(build.warnings)
     if not build.context.is_dir():
@@ -85,6 +94,7 @@ def build_request(project: Project, name: str, *, local: bool, no_cache: bool) -
         dockerfile=build.dockerfile,
         args=build.args,
         secrets=check_secrets({key: _read_secret(project, source) for key, source in build.secrets.items()}),
+        secret_files=_secret_files(project, env_files),
         target=build.target,
         architecture=build.architecture,
         local=local,

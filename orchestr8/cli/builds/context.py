@@ -6,11 +6,12 @@ import collections
 import gzip
 import hashlib
 import os
+import posixpath
 import re
 import shutil
 import tarfile
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO
 
@@ -22,16 +23,20 @@ from orchestr8.cli.failures import Failure
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
 
-_SENSITIVE = re.compile(r"\.git|\.env(\.(?!example$|sample$|template$|dist$).+)?")
+_SENSITIVE = re.compile(r"(?:^|/)(?:\.git|\.env(?:\.(?!example$|sample$|template$|dist$)[^/]+)?)(?:/|$)")
 _NAMES_SHOWN = 5
 _MEMORY_BYTES = 16 << 20
 _VANISHED = (FileNotFoundError, NotADirectoryError, IsADirectoryError)  # such as the temporary file of another program
 
 
 class BuildContext:
-    """A directory without its ignored files. Raises BadRequest, Failure and OSError."""
+    """A directory without its ignored files. Raises BadRequest, Failure and OSError.
 
-    def __init__(self, directory: Path, dockerfile: Path | None) -> None:
+    `COPY . .` would publish secrets, so the ``secret_files`` are never included. Neither are .git and .env files,
+    unless an exception in the ignore file names them.
+    """
+
+    def __init__(self, directory: Path, dockerfile: Path | None, secret_files: Iterable[Path] = ()) -> None:
         self.directory = directory
         candidates = [directory / each for each in ([dockerfile] if dockerfile else DOCKERFILE_NAMES)]
         if (found := next(filter(Path.is_file, candidates), None)) is None:
@@ -43,7 +48,14 @@ class BuildContext:
         ]
         ignore_file = next(filter(Path.is_file, ignore_files), None)
         self._ignore_name = ignore_file.name if ignore_file else ".dockerignore"
-        self._rules = IgnoreRules(read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
+        patterns = read_text(ignore_file) if ignore_file else ""
+        self._rules = IgnoreRules(patterns, self._ignore_name)
+        exceptions = (each for each in map(str.strip, patterns.split("\n")) if each.startswith("!"))
+        named = (each for each in exceptions if ".env" in each or ".git" in each)
+        self._sensitive_rules = IgnoreRules("\n".join(["**", *named]))
+        root = os.path.realpath(directory)
+        self._secret_names = {os.path.relpath(os.path.realpath(each), root) for each in secret_files}
+        self._left_out: list[str] = []
         self.entries: list[tarfile.TarInfo] = []
         self._digest, total_bytes = "", 0
         for entry in self._walk():
@@ -52,12 +64,13 @@ class BuildContext:
             if total_bytes > limits.BUILD_CONTEXT_BYTES or len(self.entries) > limits.BUILD_CONTEXT_FILES:
                 raise self._size_failure(by_bytes=total_bytes > limits.BUILD_CONTEXT_BYTES)
 
-    def warnings(self) -> list[str]:
-        names = [each.name for each in self.entries if _SENSITIVE.fullmatch(each.name.rpartition("/")[2])]
-        return [
-            f"{name} may contain secrets, and COPY can put it in the image; add it to {self._ignore_name}"
-            for name in names[:_NAMES_SHOWN]
-        ]
+    def describe_left_out(self) -> str:
+        """Return a sentence about the files that Docker would have sent, and that the user can admit, or ""."""
+        if not (names := self._left_out):
+            return ""
+        shown = ", ".join(names[:_NAMES_SHOWN]) + (", ..." if len(names) > _NAMES_SHOWN else "")
+        admit = f"add a line such as !{names[0]} to {self._ignore_name}"
+        return f"Leaving out {shown}, which may hold secrets. If the build needs such a file, {admit}"
 
     def digest(self) -> str:
         """Hash the names, modes and contents. Times and owners are omitted, so a fresh checkout has the same digest.
@@ -115,8 +128,14 @@ class BuildContext:
         while unvisited:
             name = unvisited.pop()
             is_excluded = self._rules.excludes(name)
-            if is_excluded and not self._rules.may_restore_below(name):
+            if name in self._secret_names or (is_excluded and not self._rules.may_restore_below(name)):
                 continue
+            if _SENSITIVE.search(name) and self._sensitive_rules.excludes(name):
+                if not is_excluded and not _SENSITIVE.search(posixpath.dirname(name)):
+                    self._left_out.append(name)
+                if not self._sensitive_rules.may_restore_below(name):
+                    continue
+                is_excluded = True
             if not (entry := describe_file(self.directory / name, name)):
                 continue
             if name.count("/") >= limits.BUILD_CONTEXT_DEPTH:

@@ -39,6 +39,7 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
 from orchestr8.errors import AlreadyExists, BadRequest, Forbidden, NotFound
+from orchestr8.util.terminal_text import sanitized
 
 __all__ = ["BuildRequest", "BuiltImage", "ImageBuild", "build_image", "has_earlier_build", "prepare_image"]
 
@@ -98,7 +99,7 @@ class ImageBuild:
             self._read_inputs(cluster, request)
 
     def _read_inputs(self, cluster: Cluster, request: BuildRequest) -> None:
-        self._context = BuildContext(request.directory, request.dockerfile)
+        self._context = BuildContext(request.directory, request.dockerfile, request.secret_files)
         self.paths = paths = find_image_paths(cluster)
         if request.local and paths.is_namespaced:
             raise Forbidden("only cluster administrators may upload an image: omit --local, or use a registry")
@@ -116,7 +117,8 @@ class ImageBuild:
         if args := self._dockerfile.commit_args(request.commit):
             self._request = dataclasses.replace(request, args={**request.args, **args})
             self._dockerfile = read_dockerfile(self._request, self._context, self._architecture)
-        output.print_warnings(self._context.warnings())
+        if left_out := self._context.describe_left_out():
+            echo(sanitized(left_out), err=True)
 
     def preview(self) -> BuiltImage:
         with _explaining_errors(self._request):

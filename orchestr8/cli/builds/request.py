@@ -13,7 +13,8 @@ from orchestr8.api.images.builds import ImageHealthCheck
 class BuildRequest:
     """A directory to build. ``dockerfile`` is relative to it. ``no_cache`` also pulls the base images again.
 
-    ``commit`` is the ID of the directory's commit, for a Dockerfile that asks for it.
+    ``commit`` is the ID of the directory's commit, for a Dockerfile that asks for it. ``secret_files`` are the env
+    files and secrets that the command reads, which must stay out of the image.
     """
 
     name: str
@@ -21,6 +22,7 @@ class BuildRequest:
     dockerfile: Path | None = None
     args: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    secret_files: tuple[Path, ...] = ()
     target: str = ""
     architecture: str = ""
     local: bool = False

@@ -19,6 +19,14 @@ def read_build_secrets(options: Iterable[str]) -> dict[str, bytes]:
     return check_secrets(dict(map(_read_option, options)))
 
 
+def build_secret_files(options: Iterable[str]) -> list[Path]:
+    return local_paths(path for _, path, _ in map(parse_secret_option, options) if path)
+
+
+def local_paths(paths: Iterable[str]) -> list[Path]:
+    return [Path(os.path.expanduser(each)) for each in paths]  # noqa: PTH111 - Path raises for an unknown user
+
+
 def check_secrets(secrets: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return the secrets if a build can take them. Raises BadRequest."""
     for name in secrets:
@@ -33,7 +41,7 @@ def check_secrets(secrets: Mapping[str, bytes]) -> dict[str, bytes]:
 def read_secret_file(name: str, path: str) -> bytes:
     """Raises BadRequest."""
     try:
-        with Path(os.path.expanduser(path)).open("rb") as file:  # noqa: PTH111 - Path raises for an unknown user
+        with local_paths([path])[0].open("rb") as file:
             return file.read(limits.BUILD_SECRETS_BYTES + 1)
     except OSError as error:
         raise BadRequest(f"cannot read the build secret {name} from {path}: {error.strerror}") from error

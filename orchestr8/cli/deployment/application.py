@@ -18,7 +18,7 @@ from orchestr8.cli.builds.images import BuildRequest, build_image, prepare_image
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.branch import warn_if_following
 from orchestr8.cli.deployment.deleted_data import IGNORE, release_asking_about_data
-from orchestr8.cli.deployment.env_files import with_remembered_env_files
+from orchestr8.cli.deployment.env_files import with_remembered_env_files, without_env_files
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.source_options import store_arguments
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, reference
@@ -60,7 +60,7 @@ def deploy_application(
     app = with_remembered_env_files(app, deployment or stored, source.directory if source else None)
     request = replace(request, application=replace(app, is_image_loaded=not app.image))
     _check_options(request)
-    source = source and _for_same_nodes(source, deployment)
+    source = source and without_env_files(_for_same_nodes(source, deployment), app, deployment or stored)
     if release is run_release:
         warn_if_following(cluster, app.name)
     if sender.is_dry:

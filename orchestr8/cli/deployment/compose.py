@@ -83,7 +83,10 @@ def deploy_project(
     request = replace(request, application=app, source=source, change_cause=describe_commit(project.directory))
     request = replace(request, ignore_rehearsal=options.ignore_rehearsal, updates=options.updates)
     names = built_services(project)
-    builds = {name: build_request(project, name, local=options.local, no_cache=options.no_cache) for name in names}
+    builds = {
+        name: build_request(project, name, options.env_file, local=options.local, no_cache=options.no_cache)
+        for name in names
+    }
     warn_if_following(cluster, app.name)
     with keeping_stdout_for_objects(sender):
         request = prepare_release(objects, request, builds, dry_run=sender.is_dry)

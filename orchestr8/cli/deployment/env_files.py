@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from orchestr8.applications.objects import DeployOptions, Document
 from orchestr8.applications.variables import env_file_options, remembered_env_files
+from orchestr8.cli.builds.request import BuildRequest
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.env_files import read_env_files
@@ -46,6 +48,13 @@ def with_remembered_env_files(app: DeployOptions, deployment: Document | None, d
         )
     output.print_warnings([sanitized(warning)])
     return app
+
+
+def without_env_files(source: BuildRequest, app: DeployOptions, deployment: Document | None) -> BuildRequest:
+    """Keep the env files out of the image. A colleague's checkout has the remembered ones under another path."""
+    remembered = [Path(each) for each in remembered_env_files(deployment) if "\0" not in each]
+    files = (*map(Path, app.env_file_paths), *remembered, *(source.directory / each.name for each in remembered))
+    return dataclasses.replace(source, secret_files=(*source.secret_files, *files))
 
 
 def is_in_directory(directory: Path, path: str, condition: Callable[[Path], bool]) -> bool:

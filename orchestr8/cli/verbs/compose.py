@@ -177,7 +177,8 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
     warn_if_following(cluster, request.application.name)
     names = built_services(project) if options["build"] else services_without_image(objects, project)
     builds = {
-        name: build_request(project, name, local=options["local"], no_cache=options["no_cache"]) for name in names
+        name: build_request(project, name, _options().env_files, local=options["local"], no_cache=options["no_cache"])
+        for name in names
     }
     request = prepare_release(objects, request, builds, dry_run=options["dry_run"])
     if options["dry_run"]:

@@ -20,7 +20,7 @@ from orchestr8.applications.origin import dockerfile_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
-from orchestr8.cli.builds.secrets import read_build_secrets
+from orchestr8.cli.builds.secrets import build_secret_files, read_build_secrets
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.databases.lookup import database_variables
 from orchestr8.cli.deployment.application import deploy_application
@@ -334,6 +334,7 @@ def _build_request(name: str, directory: Path, options: dict[str, Any]) -> Build
         dockerfile=Path(options["dockerfile"]) if options["dockerfile"] else None,
         args=_parse_variables(options, "build_arg"),
         secrets=read_build_secrets(options["build_secret"]),
+        secret_files=tuple(build_secret_files(options["build_secret"])),
         target=options["target"] or "",
         local=options["local"],
         no_cache=options["no_cache"],

@@ -92,7 +92,7 @@ def test_rebuild_uses_the_cache_and_sends_only_the_changed_layer(cluster: Cluste
     node = cluster.lab[builder_of(first)]
     build_probe.assert_confined(first, node.run(build_probe.HOST_NETWORK.split()).stdout)
     assert slow_transfers(cluster) == slow_before
-    assert ".env may contain secrets" in first
+    assert "Leaving out .env" in first and ".env" not in shop.run("ls -a /app")
     assert shop.run("cat /word; readlink /app/link; ls /app") == "it's; fine\n../outside\nlink\npage\n"
 
     shop.copied_image(first)

@@ -75,9 +75,9 @@ def test_deep_directory_is_rejected_unless_it_is_ignored(tmp_path: Path) -> None
         assert "d" not in [each.name for each in context_of(directory, {".dockerignore": "d"}).entries]
 
 
-def test_only_included_secrets_give_a_warning(tmp_path: Path) -> None:
+def test_only_files_that_docker_would_send_are_reported_as_left_out(tmp_path: Path) -> None:
     files = dict.fromkeys((".env", ".env.example", ".git/HEAD", "api/.env.local", ".dockerignore"), ".env")
-    assert [each.split()[0] for each in context_of(tmp_path, files).warnings()] == [".git", "api/.env.local"]
+    assert context_of(tmp_path, files).describe_left_out().startswith("Leaving out .git, api/.env.local, which")
 
 
 def test_digest_covers_content_and_modes_but_not_times_or_ignored_files(tmp_path: Path) -> None:
@@ -117,6 +117,27 @@ def test_files_and_directories_may_vanish_while_they_are_listed(
     (tmp_path / "cache").mkdir()
     monkeypatch.setattr(Path, "iterdir", iterdir)
     assert [each.name for each in context_of(tmp_path, {}).entries] == ["Dockerfile", "cache"]
+
+
+@pytest.mark.parametrize(
+    ("patterns", "admitted"),
+    [
+        ("", ""),
+        ("*\n!Dockerfile\n!app\n!.env.example\n!*.env", ".env"),
+        ("!**", ""),
+        ("!.env.production\n!.git", ".env.production .git/HEAD"),
+        ("!**/.env*\n.env", ".env.production app/.env"),
+        (".git\n!.git/HEAD", ".git/HEAD"),
+        ("!.git/HEAD", ".git/HEAD"),
+    ],
+)
+def test_secrets_are_sent_only_if_an_exception_names_them(tmp_path: Path, patterns: str, admitted: str) -> None:
+    names = ".env .env.production .env.example .git/HEAD app/.env app/main.py app/token prod.env"
+    context_of(tmp_path, dict.fromkeys(names.split(), "") | {".dockerignore": f"{patterns}\n.dockerignore"})
+    (tmp_path / "link").symlink_to("app")
+    context = BuildContext(tmp_path, None, [tmp_path / "prod.env", tmp_path / "link/token", tmp_path / "../other"])
+    sent = {each.name for each in context.entries if each.isreg()}
+    assert sent == {"Dockerfile", ".env.example", "app/main.py", *admitted.split()}
 
 
 def test_an_oversized_context_names_its_largest_entry(tmp_path: Path) -> None:
