@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from orchestr8.api.application import ScheduledCommand, WorkerSpec
 from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.applications.followers import FOLLOWS, derived_template, updated_follower
+from orchestr8.applications.image_volumes import mounts_by_path
 from orchestr8.applications.objects import (
     PORT_NAME,
     ROLLING_UPDATE,
@@ -23,27 +24,37 @@ from orchestr8.applications.update import IMAGE_PORT, writable_volumes
 from orchestr8.errors import Conflict
 
 
-def without_removed(edit: SpecEdit, live: Document) -> Document:
-    """Return the Deployment without what the edit removes. The user's own containers keep their volumes."""
+def without_removed(edit: SpecEdit, live: Document, needed: Collection[str] = ()) -> Document:
+    """Return the Deployment without what the edit removes. The volumes at ``needed`` paths can only be replaced."""
     result = copy.deepcopy(live)
-    template, container = result["spec"]["template"], main_container(result)
-    pod, secrets = template["spec"], edit.removed_secrets
+    container, secrets = main_container(result), edit.removed_secrets
     _remove(container, "env", lambda each: each["name"] in edit.removed_env)
     _remove(container, "envFrom", lambda each: each.keys() == {"secretRef"} and each["secretRef"]["name"] in secrets)
-    _remove(container, "volumeMounts", lambda each: each["name"] in edit.unmounted)
-    containers = (*pod["containers"], *pod.get("initContainers", ()))
-    if unused := set(edit.unmounted) - {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}:
-        _remove(pod, "volumes", lambda each: each["name"] in unused)
-        filled = annotations_of(template).get(FILL_FROM_IMAGE, "").split(",")
-        set_annotation(template, FILL_FROM_IMAGE, ",".join(each for each in filled if each not in unused))
-        if not writable_volumes(pod):
-            result["spec"]["strategy"] = ROLLING_UPDATE
+    mounts = mounts_by_path(container)
+    unreplaced = {*needed} - {each.path for each in edit.volumes}
+    names = {*edit.unmounted} - {mounts[path]["name"] for path in unreplaced & mounts.keys()}
+    unmount(result, [path for path, each in mounts.items() if each["name"] in names])
     for port in (each for each in container.get("ports", ()) if each.get("name") == PORT_NAME):
         if "health_path" in edit.cleared:
             container.update(readiness_probes(PORT_NAME))
         if "port" in edit.cleared:
             set_annotation(result, IMAGE_PORT, str(port["containerPort"]))
     return result
+
+
+def unmount(deployment: Document, paths: Collection[str]) -> None:
+    """Remove the main container's mounts at these paths. The user's own containers keep their volumes."""
+    template, container = deployment["spec"]["template"], main_container(deployment)
+    pod, removed = template["spec"], [each for path, each in mounts_by_path(container).items() if path in paths]
+    _remove(container, "volumeMounts", removed.__contains__)
+    containers = (*pod["containers"], *pod.get("initContainers", ()))
+    used = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
+    if unused := {each["name"] for each in removed} - used:
+        _remove(pod, "volumes", lambda each: each["name"] in unused)
+        filled = annotations_of(template).get(FILL_FROM_IMAGE, "").split(",")
+        set_annotation(template, FILL_FROM_IMAGE, ",".join(each for each in filled if each not in unused))
+        if not writable_volumes(pod):
+            deployment["spec"]["strategy"] = ROLLING_UPDATE
 
 
 def follower_object(spec: WorkerSpec | ScheduledCommand, deployment: Document, live: Document | None) -> Document:

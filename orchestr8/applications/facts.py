@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import msgspec
 
-from orchestr8.api.images.builds import ImageHealthCheck
+from orchestr8.api.images.builds import ImageDetails, ImageHealthCheck
 from orchestr8.applications.objects import Document
 
 
 class ImageFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """The image that a name refers to now. A built image has only a ``health_check``, because its name is unique.
+    """The image that a name refers to now. A built image has no ``digest`` or ``ids``, because its name is unique.
 
     ``digest`` pulls it from its registry. ``ids`` are those of ``ImageReport``, starting with the image's ID.
     """
 
     health_check: ImageHealthCheck | None = None
+    volumes: tuple[str, ...] = ()
     digest: str = ""
     ids: tuple[str, ...] = ()
+
+    @classmethod
+    def of_build(cls, details: ImageDetails) -> ImageFacts:
+        return cls(health_check=details.health_check, volumes=details.volumes)
 
 
 class ApplicationFacts(msgspec.Struct, frozen=True, kw_only=True):

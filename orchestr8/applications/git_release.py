@@ -124,9 +124,9 @@ def without_options(release: ReleaseRequest, *, is_project: bool) -> ReleaseRequ
     """Return the request for a later commit. The objects remember the options, with any changes since."""
     app = release.application
     plain = DeployOptions(name=app.name, namespace=app.namespace, image="", origin=app.origin)
-    request = ReleaseRequest(application=plain, timeout_seconds=release.timeout_seconds)
-    # Only a Compose file can add a claim, and the user's answer about deleted data was not meant for that claim.
-    return with_project_options(replace(request, deleted_data="refuse"), release) if is_project else request
+    # A commit can add a claim, and the user's answer about deleted data was not meant for that claim.
+    request = ReleaseRequest(application=plain, deleted_data="refuse", timeout_seconds=release.timeout_seconds)
+    return with_project_options(request, release) if is_project else request
 
 
 def check_project_options(app: DeployOptions, build: GitBuild) -> None:
@@ -135,6 +135,7 @@ def check_project_options(app: DeployOptions, build: GitBuild) -> None:
         "--env-from": app.env_secrets,
         "--database": app.databases,
         "--volume": app.volume,
+        "--ephemeral-path": app.ephemeral_paths,
         "--replicas": app.replicas is not None,
         "--health-path": app.health_path,
     }

@@ -36,7 +36,7 @@ def inspection_spec(live: Document | None) -> Document:
 def image_facts(report: ImageReport, policy: str) -> ImageFacts:
     """Interpret the report of an inspection with this pull policy."""
     digest = digest_in(report) if policy == "Always" else ""
-    return ImageFacts(health_check=report.health_check, digest=digest, ids=report.ids)
+    return ImageFacts(health_check=report.health_check, volumes=report.volumes, digest=digest, ids=report.ids)
 
 
 def digest_in(report: ImageReport) -> str:

@@ -35,6 +35,7 @@ VOLUME_NAME = "data"
 DATABASE_URL = "DATABASE_URL"  # the key in the Secret of a database
 _DEFAULT_VOLUME_SIZE = "1Gi"
 HOSTS_MAX = 50
+_EPHEMERAL_PATHS_MAX = 50
 REHEARSE, REHEARSE_PATHS = "orchestr8.io/rehearse", "orchestr8.io/rehearse-paths"
 REHEARSED_PATHS_MAX = 50
 PAGE_PATH = re.compile(r"/[!-~]{0,499}")
@@ -95,6 +96,8 @@ class DeployOptions(
     ``env_file_paths`` are remembered, and ``is_env_file_implied`` means that the client has read those files again.
     ``databases`` maps variables to the databases whose URLs they get.
 
+    Each VOLUME of the image gets a volume, except at the ``ephemeral_paths``. None keeps the earlier ones.
+
     ``origin`` is the source of the code. It is checked against the earlier one if ``is_name_implied``.
     """
 
@@ -115,6 +118,7 @@ class DeployOptions(
     unset_env: tuple[str, ...] = ()
     databases: dict[str, str] = {}
     volume: ApplicationVolume | None = None
+    ephemeral_paths: tuple[str, ...] | None = None
     replicas: int | None = None
     health_path: str = ""
     rehearse: bool | None = None  # None keeps the earlier choice, as it does for the paths
@@ -165,9 +169,13 @@ def check_application(app: DeployOptions) -> None:
         checks.append(("rehearsePaths", len(paths), f"must have at most {REHEARSED_PATHS_MAX} paths"))
     for path in (each for each in paths if not PAGE_PATH.fullmatch(each)):
         checks.append(("rehearsePaths", path, "must be a percent-encoded URL path, such as /search?q=green%20tea"))
+    if len(ephemeral := app.ephemeral_paths or ()) > _EPHEMERAL_PATHS_MAX:
+        checks.append(("ephemeralPaths", len(ephemeral), f"must have at most {_EPHEMERAL_PATHS_MAX} paths"))
+    checks += (("ephemeralPaths", each, _path_problem(each)) for each in ephemeral)
     if volume := app.volume:
-        if not re.fullmatch(r"/[^:\x00-\x1f]+", volume.path) or not posixpath.normpath(volume.path).strip("/"):
-            checks.append(("volume.path", volume.path, "must be an absolute path in the container, such as /data"))
+        checks.append(("volume.path", volume.path, _path_problem(volume.path)))
+        if posixpath.normpath(volume.path) in map(posixpath.normpath, ephemeral):
+            checks.append(("ephemeralPaths", volume.path, "this path also has a volume: remove one of the two"))
         if volume.name:
             checks.append(("volume.name", volume.name, syntax.label(volume.name)))
         if volume.size and not (quantity.is_valid(volume.size) and quantity.parse(volume.size) >= 10**6):
@@ -185,6 +193,11 @@ def check_application(app: DeployOptions) -> None:
         errors.required("port", "the port on which the application listens")
     if errors.causes:
         raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
+
+
+def _path_problem(path: str) -> str:
+    is_valid = re.fullmatch(r"/[^:\x00-\x1f]{1,4095}", path) and posixpath.normpath(path).strip("/")
+    return "" if is_valid else "must be an absolute path in the container, such as /data"
 
 
 def _host_checks(app: DeployOptions) -> list[tuple[str, object, str]]:

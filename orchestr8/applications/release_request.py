@@ -20,7 +20,14 @@ from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import DatabaseRequest
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
-from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, check_application, set_annotation
+from orchestr8.applications.objects import (
+    APPLICATION_LABEL,
+    DeployOptions,
+    Document,
+    check_application,
+    set_annotation,
+    volume_name,
+)
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, UpOptions
 from orchestr8.applications.rehearsal_options import record_rehearsal
 from orchestr8.applications.update import CLAIM, change_warnings, desired_objects, main_container
@@ -167,15 +174,10 @@ def plan_warnings(
     request: ReleaseRequest, objects: list[Document], live: Mapping[str, Document], facts: ApplicationFacts
 ) -> list[str]:
     """Return warnings about data and host names that the plan does not keep, ignored variables and an outage."""
-    deployment = deployment_in(objects)
-    mounts = [each["mountPath"].rstrip("/") + "/" for each in main_container(deployment).get("volumeMounts", ())]
-    name = "NAME:" if mounts else ""
-    warnings = [
-        f"the image's VOLUME {path} is emptied at each update. To keep its data, add --volume {name}{path}"
-        for path in (request.details.volumes if request.details else ())
-        if not f"{path}/".startswith(tuple(mounts))
-    ]
-    if CLAIM in live and not mounts:
+    deployment, warnings = deployment_in(objects), []
+    mounted = {each["name"] for each in main_container(deployment).get("volumeMounts", ())}
+    is_unused = volume_name(request.application.volume) not in mounted
+    if CLAIM in live and is_unused and not (mounted and "Deployment" in live):
         warnings.append(f"the claim {live[CLAIM]['metadata']['name']} is not mounted. To use its data, add --volume")
     spec = deployment["spec"]
     if (

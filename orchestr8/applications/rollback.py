@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from orchestr8.applications.image_volumes import EPHEMERAL_PATHS
 from orchestr8.applications.objects import (
     PORT_NAME,
     REHEARSE,
@@ -21,7 +22,7 @@ from orchestr8.applications.origin import DEPLOYED_FROM
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
-_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS)
+_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, EPHEMERAL_PATHS)
 DEPLOY_OPTIONS = (*_KEPT_OPTIONS, ENV_FILES)
 
 

@@ -23,6 +23,7 @@ from orchestr8.api.application import (
 from orchestr8.api.machinery import quantity
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, with_earlier_values
 from orchestr8.applications.hosts import HostChange
+from orchestr8.applications.image_volumes import ephemeral_paths, volume_paths
 from orchestr8.applications.objects import (
     DATABASE_URL,
     PORT_NAME,
@@ -52,7 +53,8 @@ def container_spec(
     env, own = container.get("env", ()), annotations_of(template).get(OWN_SECRET)
     keys = {each["name"]: each.get("valueFrom", {}).get("secretKeyRef", {}) for each in env}
     secrets = (each["secretRef"].get("name") for each in container.get("envFrom", ()) if each.keys() == {"secretRef"})
-    paths = {each["name"]: each["mountPath"] for each in container.get("volumeMounts", ())}
+    mounts = container.get("volumeMounts", ())
+    paths = {each["name"]: each["mountPath"] for each in (*mounts, *(each for each in mounts if "subPath" not in each))}
     sizes = {_name(each): each["spec"] for each in claims}
     return ApplicationSpec(
         port=None if annotations_of(deployment).get(IMAGE_PORT) == str(port) else port,
@@ -65,6 +67,7 @@ def container_spec(
             for volume, path in paths.items()
             if (claim := sizes.get(f"{name}-{volume}"))
         ),
+        ephemeral_paths=tuple(ephemeral_paths(deployment)),
         databases={
             variable: key["name"]
             for variable, key in keys.items()
@@ -131,9 +134,11 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
     if spec.source.compose:  # its variables are interpolated, and may be secret
         return spec
     volumes, unset = spec.volumes, {*app.unset_env, *app.secret_env, *app.databases, *app.env}
+    ephemeral = volume_paths(spec.ephemeral_paths if app.ephemeral_paths is None else app.ephemeral_paths)
     if new := app.volume:
         others = (each for each in volumes if each.name != volume_name(new) and each.path != new.path)
         volumes = (*others, VolumeSpec(new.path, volume_name(new), new.size, new.storage_class))
+        ephemeral = [each for each in ephemeral if each != posixpath.normpath(new.path)]
     return replace(
         spec,
         health_path=app.health_path or spec.health_path,
@@ -141,7 +146,8 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         env={name: value for name, value in spec.env.items() if name not in unset} | app.env,
         env_from=tuple(dict.fromkeys((*spec.env_from, *app.env_secrets))),
         databases={name: value for name, value in spec.databases.items() if name not in unset} | app.databases,
-        volumes=volumes,
+        volumes=tuple(each for each in volumes if posixpath.normpath(each.path) not in ephemeral),
+        ephemeral_paths=tuple(ephemeral),
     )
 
 
@@ -174,6 +180,7 @@ def normalized(spec: ApplicationSpec, live: ApplicationSpec) -> ApplicationSpec:
         port=spec.port or (live.port if live.source.compose else None),
         replicas=_unless_one(spec.replicas),
         volumes=tuple(sorted((_normalized_volume(each, live) for each in spec.volumes), key=repr)),
+        ephemeral_paths=tuple(sorted({*map(posixpath.normpath, spec.ephemeral_paths)})),
         workers=tuple(sorted((replace(each, replicas=_unless_one(each.replicas)) for each in spec.workers), key=repr)),
         cron_jobs=tuple(sorted(spec.cron_jobs, key=repr)),
         previews=replace(previews, limit=previews.limit or DEFAULT_PREVIEWS)
@@ -186,11 +193,12 @@ def normalized(spec: ApplicationSpec, live: ApplicationSpec) -> ApplicationSpec:
 
 def _normalized_volume(volume: VolumeSpec, live: ApplicationSpec) -> VolumeSpec:
     """A size is a minimum, because a claim cannot shrink and may grow by itself."""
-    name, size = volume.name or VOLUME_NAME, volume.size
+    path, size = posixpath.normpath(volume.path), volume.size
+    name = volume.name or next((each.name for each in live.volumes if each.path == path), "") or VOLUME_NAME
     now = next((each for each in live.volumes if each.name == name), volume)
     if not size or (all(map(quantity.is_valid, (size, now.size))) and quantity.parse(size) <= quantity.parse(now.size)):
         size = now.size
-    return VolumeSpec(posixpath.normpath(volume.path), name, size, volume.storage_class or now.storage_class)
+    return VolumeSpec(path, name, size, volume.storage_class or now.storage_class)
 
 
 def _plain_source(source: ApplicationSource) -> ApplicationSource:

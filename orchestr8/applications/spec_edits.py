@@ -67,6 +67,7 @@ def edit_request(
         env={variable: value for variable, value in new.env.items() if old.env.get(variable) != value},
         env_secrets=new.env_from if "env_from" in changed else (),
         databases={variable: each for variable, each in new.databases.items() if old.databases.get(variable) != each},
+        ephemeral_paths=new.ephemeral_paths if "ephemeral_paths" in changed else None,
         replicas=(1 if new.replicas is None else new.replicas) if "replicas" in changed else None,
         health_path=new.health_path if "health_path" in changed else "",
         rehearse=new.rehearse if "rehearse" in changed else None,
@@ -102,9 +103,9 @@ def edit_problems(namespace: str, name: str, new: ApplicationSpec, old: Applicat
     """Return the errors of an edit. The objects may have given ``old`` some errors, which do not count."""
     if oversized := set(_oversized_fields("spec", new)) - set(_oversized_fields("spec", old)):
         return [Cause(path, f"must have at most {_CHECKED_ITEMS_MAX:,} items") for path in sorted(oversized)]
-    known = set(_problems(name, old)) if old else set()
+    known = set(_problems(name, old, old)) if old else set()
     problems = list(_ineffective_changes(namespace, name, new, old))
-    problems += (each for each in _problems(name, new) if each not in known)
+    problems += (each for each in _problems(name, new, old or _NOTHING) if each not in known)
     return [Cause(*each) for each in dict.fromkeys(problems)]
 
 
@@ -131,8 +132,8 @@ def _ineffective_changes(
             yield "spec.source", f"the cluster does not have the files of an upload: {deploy}"
 
 
-def _problems(name: str, spec: ApplicationSpec) -> Iterator[tuple[str, str]]:
-    plain, source = normalized(spec, _NOTHING), spec.source
+def _problems(name: str, spec: ApplicationSpec, live: ApplicationSpec) -> Iterator[tuple[str, str]]:
+    plain, source = normalized(spec, live), spec.source
     lists = {
         "hosts": (*plain.hosts, *plain.redirects),
         "envFrom": spec.env_from,
@@ -152,6 +153,7 @@ def _problems(name: str, spec: ApplicationSpec) -> Iterator[tuple[str, str]]:
     )
     for index, volume in enumerate(spec.volumes):
         app = DeployOptions(name=name, image="unbuilt", volume=_volume(volume), replicas=spec.replicas)
+        app = replace(app, ephemeral_paths=spec.ephemeral_paths)
         yield from ((at.replace("volume.", f"volumes[{index}]."), text) for at, text in _option_problems(app))
     if "" in plain.hosts or (spec.redirects and not spec.hosts):
         yield "spec.hosts", "must have a name to serve"

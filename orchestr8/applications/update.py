@@ -17,6 +17,7 @@ from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.applications import health, images, origin, variables
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host, updated_ingress
+from orchestr8.applications.image_volumes import PERSISTENT_SOURCES
 from orchestr8.applications.objects import (
     PORT_NAME,
     ROLLING_UPDATE,
@@ -176,9 +177,7 @@ def writable_volumes(pod_spec: Document) -> list[str]:
     """Return the volumes in which an old and a new pod would write to the same files."""
     mounts = [mount for each in pod_spec["containers"] for mount in each.get("volumeMounts", ())]
     written = {mount["name"] for mount in mounts if not mount.get("readOnly")}
-    shared = (
-        each for each in pod_spec.get("volumes", ()) if each.keys() & {"persistentVolumeClaim", "hostPath", "nfs"}
-    )
+    shared = (each for each in pod_spec.get("volumes", ()) if each.keys() & PERSISTENT_SOURCES)
     return [each["name"] for each in shared if each["name"] in written]
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from orchestr8.api.well_known import DOCKER_OPTIONS, RESTART_POLICY
+from orchestr8.applications.image_volumes import volume_paths as volume_paths
 from orchestr8.compose import workloads
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.objects import Object, claims_in, digest, filled, label_value, object_name
@@ -53,11 +54,6 @@ def recreation_times(pods: Iterable[PodGroup], by_owner: Mapping[str, str], new:
         latest = max((by_owner.get(pod.owner, ""), *(new.get(name, "") for name in pod.members), *restarting))
         times |= dict.fromkeys(pod.members, latest)
     return filled(**times)
-
-
-def volume_paths(written: Sequence[str]) -> list[str]:
-    """Return an image's VOLUME paths in the form of mount targets."""
-    return sorted({posixpath.normpath(f"/{each.lstrip('/')}") for each in written} - {"/"})
 
 
 def with_image_volumes(project: Project, storages: Mapping[str, Storage], state: ClusterInputs) -> Project:

@@ -23,6 +23,7 @@ from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.source_options import store_arguments
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, reference
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.applications import APPLICATIONS, LiveApplication, find_application
 from orchestr8.cli.objects.changes import ChangeSender
@@ -34,6 +35,7 @@ _FLAGS = {
     "databases": "database",
     "envFile": "env-file",
     "envSecrets": "env-from",
+    "ephemeralPaths": "ephemeral-path",
     "healthPath": "health-path",
     "rehearsePaths": "rehearse-path",
     "volume.storageClass": "storage-class",
@@ -113,6 +115,10 @@ def _print_preview(cluster: Cluster, sender: ChangeSender, request: ReleaseReque
     for step in preview.steps:
         sender.show(reference(cluster, *object_key(step.object)), as_manifest(step.object), step.verb)
     output.print_warnings(preview.warnings)
+    if request.details is None:
+        echo(
+            "A dry run does not inspect the image, so it shows no newer digest and no claim for a new VOLUME.", err=True
+        )
 
 
 def _show_objects(cluster: Cluster, sender: ChangeSender, app: DeployOptions) -> None:

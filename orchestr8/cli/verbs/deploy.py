@@ -49,6 +49,7 @@ _CONTAINER_OPTIONS = (
     "database",
     "volume",
     "storage_class",
+    "ephemeral_path",
     "replicas",
     "health_path",
     "release_command",
@@ -107,6 +108,12 @@ Examples:
 )
 @click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; default: one with snapshots.")
 @deleted_data_option
+@click.option(
+    "--ephemeral-path",
+    multiple=True,
+    metavar="MOUNT",
+    help="Give this VOLUME of the image no persistent volume, and let its files be lost; '' clears the list.",
+)
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )
@@ -303,6 +310,7 @@ def _release_request(
         env_secrets=options["env_from"],
         databases=database_variables(cluster, options["database"]),
         volume=_parse_volume(options["volume"], options["storage_class"]),
+        ephemeral_paths=tuple(filter(None, options["ephemeral_path"])) if options["ephemeral_path"] else None,
         replicas=options["replicas"],
         health_path=options["health_path"] or "",
         rehearse=options["rehearse"],

@@ -7,8 +7,9 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.compose import workloads
-from orchestr8.compose.cluster_inputs import ClusterInputs, volume_paths
+from orchestr8.compose.cluster_inputs import ClusterInputs
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.containers import (

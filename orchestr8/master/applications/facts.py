@@ -55,9 +55,7 @@ async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Do
     loaded = loaded if loaded is not None and loaded.is_usable_in(session.namespace) else None
     if loaded is not None and (details := loaded.metadata.annotations.get(DETAILS)):  # a build, whose name is unique
         is_same = live is not None and images.has_image(live, app.image)
-        return (
-            None if is_same else ImageFacts(health_check=msgspec.json.decode(details, type=ImageDetails).health_check)
-        )
+        return None if is_same else ImageFacts.of_build(msgspec.json.decode(details, type=ImageDetails))
     place, errors = (
         InspectionPlace.like(live["spec"]["template"]["spec"] if live else {}, **images.inspection_spec(live)),
         list[str](),

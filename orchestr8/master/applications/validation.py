@@ -44,9 +44,8 @@ async def check_release(planner: Planner, plan: ReleasePlan) -> CheckedPlan:
     used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
     is_copying = request.up is not None and bool(request.up.docker_host)
     versioned = [each.name for each in planner.inputs.databases if each.version or each.image]
-    restored = await check_claims(
-        api, new, () if is_copying else used, request.deleted_data, versioned, is_up=request.up is not None
-    )
+    choice = "refuse" if request.images else request.deleted_data  # nobody can answer for an automatic update
+    restored = await check_claims(api, new, () if is_copying else used, choice, versioned, is_up=request.up is not None)
     replaced = {(each.kind, each.name) for each in plan.replaced}
     for removal in (*plan.replaced, *plan.leftovers):
         await api.delete(removal, dry_run=True)

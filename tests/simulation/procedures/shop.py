@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import re
 
+import trio
+
 from orchestr8.api.images.builds import ImageHealthCheck
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.state.application_members import find_application
+from tests.simulation.procedures.harness import SERVER
 
 VOLUME = "--volume /data:64Mi --storage-class disk"
 FAILING_CHECK = ImageHealthCheck(
@@ -25,3 +30,32 @@ def served(cluster):
 
 def running_commands(cluster):
     return [each for each in cluster.pods("shop-release-") if each.status.phase == "Running"]
+
+
+def writer(path):
+    """Return the script of a server that appends its version to a file below ``path`` when it starts."""
+    return f"echo $VERSION >> {path}/log; {SERVER}"
+
+
+def mounts(cluster, name="shop"):
+    """Return the claim and sub-path at each mount path of the Deployment's first container."""
+    pod = cluster.view.get(Deployment, "default", name).spec.template.spec
+    claims = {
+        each.name: each.persistent_volume_claim.claim_name for each in pod.volumes if each.persistent_volume_claim
+    }
+    return {
+        each.mount_path: "/".join(filter(None, (claims[each.name], each.sub_path)))
+        for each in pod.containers[0].volume_mounts
+        if each.name in claims
+    }
+
+
+async def settled_spec(cluster):
+    """Return the Application's spec once its edits and releases have ended."""
+
+    def find():
+        app = find_application(cluster.view, "default", "shop")
+        return app and not app.has_new_spec and app.status.health == "Healthy" and not app.status.held_for and app
+
+    await trio.sleep(2)
+    return (await cluster.wait_for("the application is healthy", find)).spec

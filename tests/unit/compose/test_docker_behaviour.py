@@ -6,8 +6,9 @@ import json
 
 import pytest
 
+from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.client.manifests import ManifestError
-from orchestr8.compose.cluster_inputs import ClusterInputs, volume_paths
+from orchestr8.compose.cluster_inputs import ClusterInputs
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.live import claims_apart

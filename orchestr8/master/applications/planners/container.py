@@ -2,14 +2,37 @@
 
 from __future__ import annotations
 
+import posixpath
+from functools import partial
+
 from msgspec.structs import replace
 
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.operation import BAD_OPTION
-from orchestr8.applications.edited_objects import follower_object, without_removed
+from orchestr8.applications.edited_objects import follower_object, unmount, without_removed
 from orchestr8.applications.facts import ImageFacts
 from orchestr8.applications.hosts import HostChange
-from orchestr8.applications.objects import Document, SpecEdit, claim_name
+from orchestr8.applications.image_volumes import (
+    candidate_names,
+    check_new_volume,
+    choose_volume,
+    declared_paths,
+    enclosing_mount,
+    ephemeral_paths,
+    mounts_by_path,
+    persistent_mounts,
+    record_paths,
+    unclaimed_paths,
+    volume_paths,
+)
+from orchestr8.applications.objects import (
+    VOLUME_NAME,
+    ApplicationVolume,
+    Document,
+    SpecEdit,
+    claim_name,
+    main_container,
+)
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, Removal, object_key
 from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.applications.release_request import (
@@ -40,7 +63,7 @@ class ContainerPlanner(Planner):
             declared = replace(details or ImageDetails(architecture=""), architecture=app.architecture)
             built = await build_image(session, app.name, ServiceBuild(image, declared, self.request.build))
             image, details = built.image, built.details
-        image_facts = ImageFacts(health_check=details.health_check) if details is not None else None
+        image_facts = ImageFacts.of_build(details) if details is not None else None
         self.inputs = replace(self.inputs, image=image, details=details, image_facts=image_facts)
         if session is not None:
             if details is None and not (app.edit and app.edit.keeps_image):
@@ -55,11 +78,16 @@ class ContainerPlanner(Planner):
 
     async def plan(self) -> ReleasePlan:
         request = self._with_image()
-        app = request.application
+        app = replace(request.application, volume=await self._given_volume())
+        request = replace(request, application=app)
         live = await self.api.find_each(object_names(app.name, app.volume))
         before, existing = live.get("Deployment"), {object_key(each): each for each in live.values()}
-        if app.edit and before:
-            live["Deployment"] = before = without_removed(app.edit, before)
+        declared, ephemeral = self._volume_paths(before)
+        if before:
+            live["Deployment"] = before = without_removed(app.edit or SpecEdit(), before, {*declared} - {*ephemeral})
+            if app.ephemeral_paths:
+                mounts = persistent_mounts(before["spec"]["template"]["spec"], main_container(before))
+                unmount(before, mounts.keys() & ephemeral)
         self._facts = facts = await read_facts(self.api, app, before, self.inputs.image_facts, self.inputs.random)
         for name in app.env_secrets if facts.sources is not None else ():
             if facts.source("Secret", name) is None:
@@ -81,22 +109,64 @@ class ContainerPlanner(Planner):
             hosts=HostChange.of(app),
             live=existing,
         )
+        for volume in app.edit.volumes if app.edit else ():
+            await self._add_volume(plan, volume)
+        record_paths(plan.main_deployment(), declared, ephemeral)
+        await self._add_image_volumes(plan)
         if app.edit:
             await self._add_edit(plan, app.edit)
         return plan
 
+    def _volume_paths(self, live: Document | None) -> tuple[list[str], list[str]]:
+        """Return the image's VOLUME paths, and the ephemeral paths. The Deployment remembers both."""
+        image, ephemeral = self.inputs.image_facts, self.request.application.ephemeral_paths
+        return (
+            volume_paths(image.volumes) if image else declared_paths(live or {}),
+            ephemeral_paths(live or {}) if ephemeral is None else volume_paths(ephemeral),
+        )
+
+    async def _given_volume(self) -> ApplicationVolume | None:
+        """Without a name, --volume means the volume that a VOLUME at its path already has."""
+        app = self.request.application
+        if app.volume is None or app.volume.name:
+            return app.volume
+        path, live = posixpath.normpath(app.volume.path), await self.api.find("Deployment", app.name)
+        mounts, claims = mounts_by_path(main_container(live)) if live else {}, await self._candidate_claims(path)
+        name = choose_volume(app.name, path, claims, {each["name"] for at, each in mounts.items() if at != path})
+        is_known = name in claims and (mounts[path]["name"] == name if path in mounts else name != VOLUME_NAME)
+        return replace(app.volume, name=name) if is_known else app.volume
+
+    async def _candidate_claims(self, path: str) -> dict[str, Document]:
+        app = self.request.application.name
+        names = {each: claim_name(app, ApplicationVolume(path=path, name=each)) for each in candidate_names(app, path)}
+        return {name: claim for name, each in names.items() if (claim := await self.api.find(CLAIM, each))}
+
+    async def _add_image_volumes(self, plan: ReleasePlan) -> None:
+        for path in unclaimed_paths(plan.main_deployment()):
+            deployment = plan.main_deployment()
+            if mount := enclosing_mount(deployment, path):
+                main_container(deployment)["volumeMounts"].append(mount)
+                continue
+            used = [each["name"] for each in deployment["spec"]["template"]["spec"].get("volumes", ())]
+            volume = ApplicationVolume(
+                path=path, name=choose_volume(plan.main, path, await self._candidate_claims(path), used)
+            )
+            check_new_volume(volume, deployment, plan.live.get(plan.main_key))
+            await self._add_volume(plan, volume)
+
+    async def _add_volume(self, plan: ReleasePlan, volume: ApplicationVolume) -> None:
+        live = await self._find(plan, CLAIM, claim_name(plan.main, volume))
+        claim, plan.workloads[0].objects[-1] = with_volume(volume, live, plan.main_deployment())
+        plan.shared.append(claim)
+
+    async def _find(self, plan: ReleasePlan, kind: str, name: str) -> Document | None:
+        if found := await self.api.find(kind, name):
+            plan.live[kind, name] = found
+        return found
+
     async def _add_edit(self, plan: ReleasePlan, edit: SpecEdit) -> None:
-        """Add the volumes, followers and deletions of an edited Application."""
-
-        async def find(kind: str, name: str) -> Document | None:
-            if found := await self.api.find(kind, name):
-                plan.live[kind, name] = found
-            return found
-
-        for volume in edit.volumes:
-            live = await find(CLAIM, claim_name(plan.main, volume))
-            claim, plan.workloads[0].objects[-1] = with_volume(volume, live, plan.main_deployment())
-            plan.shared.append(claim)
+        """Add the followers and deletions of an edited Application."""
+        find = partial(self._find, plan)
         for worker in edit.workers:
             document = follower_object(worker, plan.main_deployment(), await find("Deployment", worker.name))
             plan.workloads.append(PlannedWorkload(title=worker.name, objects=[document]))

@@ -2,18 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from orchestr8.api.apply.last_applied import last_applied
+from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import with_pins
-from orchestr8.applications.objects import annotations_of
+from orchestr8.applications.image_volumes import mounts_by_path, volume_paths
+from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.plan import COMPLETED, Dependency, PlannedWorkload, ReleasePlan, Removal, images_of
 from orchestr8.master.applications.facts import find_image_facts
 from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.application_members import ApplicationMembers
+
+
+def _check_no_new_volume(workload: Document, image: str, declared: Sequence[str]) -> None:
+    """Only a conversion of the project's files can give a VOLUME its claim."""
+    for container in workload["spec"]["template"]["spec"]["containers"]:
+        if container["image"] == image and (paths := sorted({*volume_paths(declared)} - {*mounts_by_path(container)})):
+            raise OperationFailed(
+                f"the new image of {container['name']} keeps data in the VOLUME {', '.join(paths)}, which has no claim",
+                "list that path under the service's `volumes`, and deploy the project. The update is tried again later",
+                REHEARSAL_IMPOSSIBLE,
+            )
 
 
 class ImageUpdatePlanner(Planner):
@@ -30,7 +47,9 @@ class ImageUpdatePlanner(Planner):
                 continue
             new = with_pins((kind == "Job" and last_applied(live)) or live, request.images)
             for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
-                await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
+                facts = await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
+                if facts is not None and DATABASE_LABEL not in live["metadata"].get("labels", ()):
+                    _check_no_new_volume(new, image, facts.volumes)
                 new["metadata"]["annotations"] = annotations_of(new) | stamp | {CHANGE_CAUSE: request.change_cause}
             if added or name == main:
                 replaces = [Removal.of(live)] if kind == "Job" else []

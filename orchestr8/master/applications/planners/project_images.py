@@ -9,9 +9,9 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.inspection import IF_PRESENT, ImageReport
 from orchestr8.api.operation import RESULT
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.images import digest_in
 from orchestr8.applications.objects import Document
-from orchestr8.compose.cluster_inputs import volume_paths
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import LiveContainer, containers_of
 from orchestr8.compose.objects import PROJECT_LABEL, label_value
