@@ -124,8 +124,7 @@ async def test_an_update_does_not_start_empty_beside_the_trash(tmp_path, autojum
         assert "shop-data would start empty" in updates(cluster)[-1].status.message
 
 
-async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         command = projects.deploy(tmp_path, {"web": {"image": cluster.push(TAG)}})
         await cluster.run(f"{command} --every 1m")
@@ -133,6 +132,5 @@ async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(t
         cluster.push(TAG, f"echo 2; {SERVER}", volumes=("/data",))
         await finish_update(cluster, 1, "Failed")
         assert "VOLUME /data, which has no claim" in updates(cluster)[-1].status.message
-        await cluster.run(projects.deploy(tmp_path, {"web": {"image": TAG, "volumes": ["/data"]}}))
-        await finish_update(cluster, 2)
+        await cluster.run(f"compose -p shop -f {tmp_path}/compose.yaml up --pull always -n default")
         assert list(mounts(cluster, "web")) == ["/data"]

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from orchestr8.api.apply.last_applied import last_applied
-from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.databases.objects import DATABASE_LABEL
@@ -22,14 +21,14 @@ from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.application_members import ApplicationMembers
 
 
-def _check_no_new_volume(workload: Document, image: str, declared: Sequence[str]) -> None:
+def _check_no_new_volume(namespace: str, workload: Document, image: str, declared: Sequence[str]) -> None:
     """Only a conversion of the project's files can give a VOLUME its claim."""
     for container in workload["spec"]["template"]["spec"]["containers"]:
         if container["image"] == image and (paths := sorted({*volume_paths(declared)} - {*mounts_by_path(container)})):
             raise OperationFailed(
                 f"the new image of {container['name']} keeps data in the VOLUME {', '.join(paths)}, which has no claim",
-                "list that path under the service's `volumes`, and deploy the project. The update is tried again later",
-                REHEARSAL_IMPOSSIBLE,
+                "list that path under the service's `volumes` and deploy, so that the next update succeeds. To update "
+                f"now, run this beside the Compose file: orchestr8 compose up --pull always -n {namespace}",
             )
 
 
@@ -49,7 +48,7 @@ class ImageUpdatePlanner(Planner):
             for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
                 facts = await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
                 if facts is not None and DATABASE_LABEL not in live["metadata"].get("labels", ()):
-                    _check_no_new_volume(new, image, facts.volumes)
+                    _check_no_new_volume(session.namespace, new, image, facts.volumes)
                 new["metadata"]["annotations"] = annotations_of(new) | stamp | {CHANGE_CAUSE: request.change_cause}
             if added or name == main:
                 replaces = [Removal.of(live)] if kind == "Job" else []
