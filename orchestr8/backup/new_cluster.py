@@ -3,7 +3,8 @@
 Use this when the quorum is permanently lost. The new data is prepared alongside the existing directories and then
 renamed into place. Old data is moved aside, never deleted. The CA is moved last: after a power loss in between, the
 host has no CA and refuses to start until the command is repeated. The new epoch is higher than any earlier epoch of the
-cluster, so masters that return with older data are rejected and rejoin automatically as invited members.
+cluster, so masters that return with older data are rejected. They rejoin as invited members, unless they have a quorum
+(raft/membership/succession.py).
 """
 
 from __future__ import annotations

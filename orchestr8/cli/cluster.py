@@ -226,7 +226,7 @@ class Cluster:
         _write_cache(self._cache_path(name), entries)
 
     def _cached_servers(self) -> dict[str, Any]:
-        cached = _read_cache(self._cache_path("servers"), age_seconds=None)
+        cached = _read_cache(self._servers_path(), age_seconds=None)
         return cached if isinstance(cached, dict) else {}
 
     def _cache_servers(self) -> None:
@@ -235,7 +235,12 @@ class Cluster:
             masters = self.api.get("/orchestr8/v1/masters").get("masters") or ()
         except Orchestr8Error:
             return
-        _write_cache(self._cache_path("servers"), {"mark": self.api.masters_mark, "servers": self._api_urls(masters)})
+        servers = self._api_urls(joined_masters(masters))
+        _write_cache(self._servers_path(), {"mark": self.api.masters_mark, "servers": servers})
+
+    def _servers_path(self) -> Path:
+        """A restored copy has the same CA as the original, but a kubeconfig with other addresses."""
+        return self._cache_path("servers", " ".join(self.access.servers))
 
     def _api_urls(self, masters: Sequence[dict[str, Any]]) -> builtins.list[str]:
         port = urlsplit(self.api.server).port or 443
@@ -245,6 +250,11 @@ class Cluster:
         """Return the path of a cache file for this cluster (identified by its CA), or for one of its servers."""
         key = f"{zlib.crc32(self.access.ca_pem or b''):08x}" + (f"-{zlib.crc32(server.encode()):08x}" if server else "")
         return Path.home() / ".cache" / "orchestr8" / f"{name}-{key}.json"
+
+
+def joined_masters(masters: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Omit the invited masters, whose ID is "?". After a restore, the original cluster may still run there."""
+    return [each for each in masters if each.get("id") != "?"]
 
 
 def _read_cache(cache: Path, age_seconds: float | None) -> Any:

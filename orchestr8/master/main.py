@@ -195,7 +195,9 @@ async def serve_master(
         nodes = NodeService(
             store,
             me=me,
-            members=members,
+            members=store.members().joined_addresses,
+            history=lambda: store.members().history,
+            outlasted_epoch=store.outlasted_epoch,
             dial=lambda address: connect(context.network, address, rpc_service),
             clock=context.clock,
             names=context.names,

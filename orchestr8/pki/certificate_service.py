@@ -70,6 +70,10 @@ class MasterDirectory(Protocol):
         """Return the ``host:port`` of each master's RPC server, by name."""
         ...
 
+    def joined_addresses(self) -> Mapping[str, str]:
+        """Omit the masters that are only invited, whose addresses may belong to the cluster that was backed up."""
+        ...
+
     async def admit(self, name: str, address: str, *, held: bool) -> Mapping[str, str]:
         """Add master ``name`` if it is unknown, and return all addresses including the new one.
 
@@ -121,6 +125,8 @@ class CertificateService:
             self._log.warning("join refused", address=host, name=request.name, role=request.role, reason=error.message)
             raise
         self._attempts.forgive(host)
+        wanted = {*self._roster.joined_addresses(), *([request.name] if request.role == "master" else [])}
+        members = {name: address for name, address in members.items() if name in wanted}
         own = self._trust.authorities
         # A master gets the server CA. During a rotation, it fetches the other CA from its peers at startup.
         issuer = own.server if request.role == "master" else own.signer

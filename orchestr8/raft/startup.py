@@ -31,7 +31,7 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import Members, RaftSettings
-from orchestr8.raft.membership.replaced import load_replacement, save_replacement
+from orchestr8.raft.membership.succession import IS_ALIVE, Succession
 from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
@@ -82,8 +82,9 @@ async def open_store(
     if not recovered.is_blank:
         replica.restore_commit_index(await _load_commit_index(disk, recovered.founding))
     driver = Driver(replica, disk, recovered.snapshot)
-    transport = PeerTransport(me, settings.members, network, driver, replica, random)
-    transport.replacement = await load_replacement(disk, replica.members.epoch)
+    succession = Succession(replica, disk, network)
+    await succession.load()
+    transport = PeerTransport(me, settings.members, network, driver, replica, succession, random)
     driver.send, driver.flush = transport.send, transport.flush
     driver.send_snapshot = snapshots.SnapshotSender(driver.snapshots, transport, driver.wake).start
     store = ReplicatedStore(settings, driver, transport, clock)
@@ -107,6 +108,7 @@ async def open_store(
         stale_disks.REPORT.handled_by(store.stale_disks.serve),
         longer_log.LOG_END.handled_by(store.longer_log.serve),
         lost_writes.LACKS_ENTRY.handled_by(store.lost_writes.serve),
+        IS_ALIVE.handled_by(succession.serve),
         rejoin.FOUNDED.handled_by(rejoining.serve_founded),
         rejoin.REPLACE.handled_by(rejoining.serve_replace),
     )
@@ -117,7 +119,6 @@ async def open_store(
         nursery.start_soon(transport.run)
         nursery.start_soon(store.run)
         nursery.start_soon(_rejoin_if_needed, settings, network, disk, random, driver, transport, rejoining.empty_peers)
-        nursery.start_soon(_record_replacement, me, disk, transport)
         try:
             yield store
         finally:
@@ -183,18 +184,6 @@ async def _rejoin_if_needed(
                 await foundings.prepare(disk, founding)
                 raise foundings.ReopenStore(f"{me} is rejoining in the epoch of {peer}")
         await trio.sleep_until(next_tick(_SUPERSEDED_SECONDS))
-
-
-async def _record_replacement(me: str, disk: Disk, transport: PeerTransport) -> None:
-    """Wait until this master turns out to be replaced, and record that on its disk."""
-    await transport.replacement_found.wait()
-    assert transport.replacement is not None
-    _log.error("this master is no longer serving clients", reason=transport.replacement.message(me))
-    while True:
-        with contextlib.suppress(OSError):  # the disk may be full
-            await save_replacement(disk, transport.replacement)
-            return
-        await trio.sleep(_SUPERSEDED_SECONDS)
 
 
 def encode_commit_index(founding: Founding, index: int) -> bytes:

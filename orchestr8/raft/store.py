@@ -265,8 +265,12 @@ class ReplicatedStore:
 
     def why_replaced(self) -> str:
         """Return the message for clients if the cluster was recovered or restored without this master, else ""."""
-        replacement = self._transport.replacement
+        replacement = self._transport.succession.replacement
         return "" if replacement is None else replacement.message(self.node_id)
+
+    def outlasted_epoch(self) -> int:
+        """Return the latest epoch of a recovered or restored copy that this master has met while it had a quorum."""
+        return self._transport.succession.outlasted_epoch
 
     def members(self) -> Members:
         """Return the latest membership in the local log."""

@@ -7,7 +7,7 @@ closes the connection (replication then resumes from the point where the logs ma
 
 A peer's certificate proves that it is a master, and its handshake shows whether it is a member
 (membership/handshake.py). A peer is dialed at its address in the membership, at the address that it announced, and at
-the address in this host's settings.
+the address in this host's settings. An invited member is not dialed: it asks for its place first.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from orchestr8 import __version__
 from orchestr8.api import kinds
 from orchestr8.errors import (
     CertificateRefused,
+    Conflict,
     Forbidden,
     NotFound,
     Orchestr8Error,
@@ -37,7 +38,7 @@ from orchestr8.raft.core.durability import LogEnd, LogEnds
 from orchestr8.raft.core.messages import Message
 from orchestr8.raft.membership.handshake import Hello, check_feature_level, check_membership, refusing_epoch
 from orchestr8.raft.membership.members import Members, members_to_contact
-from orchestr8.raft.membership.replaced import Replacement
+from orchestr8.raft.membership.succession import Succession
 from orchestr8.raft.peer_sender import PeerInbox, PeerSender
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import Empty, Params, Response, RpcCall, TypedStream
@@ -84,6 +85,7 @@ class PeerTransport:
         network: Network,
         inbox: PeerInbox,
         membership: LocalMembership,
+        succession: Succession,
         random: Random,
     ) -> None:
         """Start without connections.
@@ -95,9 +97,8 @@ class PeerTransport:
         # Called with the name of a peer and the last position of the local log that the peer remembers.
         self.on_log_end_reported: Callable[[str, LogEnd], None] = lambda _peer, _disconnect: None
         self.refusal_reasons: dict[str, str] = {}  # why each peer rejects this master
-        self.superseded_by: set[str] = set()  # peers that offer this master a fresh copy, or have a later epoch
-        self.replacement: Replacement | None = None  # set once a peer with a later epoch is known
-        self.replacement_found = trio.Event()
+        self.superseded_by: set[str] = set()  # peers that offer this master a fresh copy, or have replaced it
+        self.succession = succession
         self.versions = {me: __version__}  # program version of each master, where known
         self.own_address = hints[me]
         self.level = kinds.LEVEL  # the feature level that this master supports
@@ -143,7 +144,7 @@ class PeerTransport:
                 self._nursery.start_soon(self._maintain_connection, sender)
 
     def _peers_to_connect(self) -> set[str]:
-        return (self._known.members.keys() | self.announced_addresses.keys()) - {self._me}
+        return (self._known.joined_addresses.keys() | self.announced_addresses.keys()) - {self._me}
 
     async def _close_later(self, name: str) -> None:
         """Disconnect from a removed member after a delay, so that it can receive its removal and pending responses."""
@@ -169,9 +170,7 @@ class PeerTransport:
 
     def send(self, peer: str, message: Message) -> None:
         sender = self._senders.get(peer)
-        # Replaced masters that restart together must not elect a leader, because its writes would be lost when they
-        # rejoin.
-        if sender is not None and self.replacement is None:
+        if sender is not None and self.succession.may_take_part:
             sender.put(message)
 
     def flush(self) -> None:
@@ -219,8 +218,6 @@ class PeerTransport:
         name, hello = peer.short_name, params or Hello()
         if MASTERS not in peer.roles or name == self._me:
             raise Forbidden(f"{peer.name or peer.address} is not a member of this store")
-        if hello.members.epoch > self._membership.members.epoch:
-            self._record_superseded(name, hello.members.epoch)
         membership = self._membership
         known = (membership.members, membership.members_index)
         check_membership(self._me, *known, name, hello, membership.committed_members, leads=membership.leads)
@@ -301,22 +298,28 @@ class PeerTransport:
                 except (Unavailable, OutcomeUnknown):
                     pass  # expected: the peer is down or restarting, or the network is partitioned
                 except Orchestr8Error as error:
-                    self._record_rejection(sender.name, error)
                     if isinstance(error, Superseded):
-                        self._record_superseded(sender.name, refusing_epoch(error))
+                        error = await self._consider_yielding(sender.name, error)
+                    self._record_rejection(sender.name, error)
                     if attempt + 1 >= len(addresses):
                         pause = _REFUSED_SECONDS
                 attempt = (attempt + 1) % max(1, len(addresses))
                 await sender.pause(pause)
                 pause = _DIAL_BACKOFF.following(pause)
 
-    def _record_superseded(self, peer: str, epoch: int) -> None:
-        self.superseded_by.add(peer)
+    async def _consider_yielding(self, peer: str, refusal: Superseded) -> Orchestr8Error:
+        """Accept the offer of a fresh copy unless this cluster is alive, and return the reason to report."""
+        epoch, members = refusing_epoch(refusal), self._membership.members
+        others = {name: at for name, at in members.joined_addresses.items() if name not in (self._me, peer)}
         # A master with an empty directory is joining: it has no state that could be obsolete.
-        is_obsolete = epoch > self._membership.members.epoch and not self._membership.may_have_lost_data
-        if is_obsolete and self.replacement is None:
-            self.replacement = Replacement(peer, epoch)
-            self.replacement_found.set()
+        has_older_state = epoch > members.epoch and not self._membership.may_have_lost_data
+        if has_older_state and not await self.succession.yields_to(peer, epoch, others):
+            return Conflict(
+                f"{peer} runs a recovered or restored copy of this cluster (epoch {epoch}), but this cluster has kept "
+                "its quorum. Stop the masters of the cluster that you do not want"
+            )
+        self.superseded_by.add(peer)
+        return refusal
 
     def _record_rejection(self, peer: str, error: Orchestr8Error) -> None:
         if error.message != self.refusal_reasons.get(peer):

@@ -55,7 +55,9 @@ def join_cluster(
 def save_enrollment(joined: JoinResult, directory: Path, drop_in: Path, settings: str) -> None:
     """Save the settings and keys. The identity is written last, because it marks the host as joined."""
     from orchestr8.pki import files
+    from orchestr8.worker.agent.masters.link import HISTORY_FILE
 
+    (directory.parent / HISTORY_FILE).unlink(missing_ok=True)  # a worker would wait for its former masters
     files.write_private(drop_in, settings.encode(), mode=0o644)
     if joined.authority is not None:
         files.save_authority(directory, joined.authority)

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from orchestr8.pki.kubeconfig_file import MergedKubeconfig
 
 CERTIFICATES = "/orchestr8/v1/certificates"
+RESTORED_FROM = "restored-from"  # a file in the state directory that names the backup
 ROOT_USER = "kubernetes-admin"  # the user of `orchestr8 kubeconfig` without options
 # lifetime of the certificate that commands use to call the local master
 _LOCAL_CERTIFICATE_LIFETIME = dt.timedelta(hours=1)
@@ -84,7 +85,7 @@ def _master_urls(settings: MasterSettings, *, running: bool = True) -> dict[str,
     """Return the URL of each master by name, starting with this one."""
     from orchestr8.pki.kubeconfig import server_url
 
-    master, members = settings.master, (_current_members(settings) if running else {}) or settings.members
+    master, members = settings.master, (_current_members(settings) if running else {}) or _configured_members(settings)
     others = {name: address.rpartition(":")[0] for name, address in members.items() if name != master.name}
     return {name: server_url(host, master.api_port) for name, host in {master.name: master.address, **others}.items()}
 
@@ -168,14 +169,21 @@ def _pki(settings: MasterSettings) -> Path:
     return Path(settings.master.data_dir) / "pki"
 
 
+def _configured_members(settings: MasterSettings) -> dict[str, str]:
+    """The settings of a restored master list the masters of its backup, which may still run the original cluster."""
+    return {} if Path(settings.master.data_dir, RESTORED_FROM).exists() else settings.members
+
+
 def _current_members(settings: MasterSettings) -> dict[str, str]:
     """Return the masters' addresses by name according to the local master, or {} if it is not running."""
+    from orchestr8.cli.cluster import joined_masters
+
     try:
         with _api(settings) as api:
             masters = api.get("/orchestr8/v1/masters")["masters"]
     except Orchestr8Error:
         return {}
-    return {each["name"]: each["address"] for each in masters}
+    return {each["name"]: each["address"] for each in joined_masters(masters)}
 
 
 @contextmanager

@@ -25,6 +25,8 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, adoption, installation, roles, setup_marker
 from orchestr8.cli.host.firewall.ports import offer_to_open
 from orchestr8.cli.host.first_master import MasterOptions, detect_address
+from orchestr8.cli.host.former_masters import reachable_masters
+from orchestr8.cli.host.local_master import RESTORED_FROM
 from orchestr8.cli.host.restore_source import RestoreSource
 from orchestr8.cli.host.restored_cluster import wait_until_serving
 from orchestr8.cli.verbs.host_setup import add_worker_to_master, start_advice, write_own_kubeconfig
@@ -32,6 +34,7 @@ from orchestr8.cli.verbs.token import create_token, member_line
 from orchestr8.config import MasterSettings
 from orchestr8.master.cluster_backups import recovery
 from orchestr8.master.state import lock
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki import files
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.release.tree import running_tree
@@ -40,7 +43,6 @@ from orchestr8.util.names import host_name, host_port
 from orchestr8.util.settings_sources import as_toml
 
 _RPC_PORT = 7443
-_RESTORED_FROM = "restored-from"
 _RESTORE_DROP_IN = "20-restore.toml"
 _WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # overrides the drop-in that `orchestr8 join` wrote
 
@@ -49,7 +51,7 @@ def restore_cluster(options: MasterOptions, source: RestoreSource, *, with_volum
     """Set up this host from a backup. If it gets a worker, wait until the cluster serves again."""
     directory, name = options.directory, options.name or host_name()
     record, is_unfinished = (
-        directory / _RESTORED_FROM,
+        directory / RESTORED_FROM,
         setup_marker.unfinished_command(directory) == setup_marker.RESTORE,
     )
     is_restored = record.exists() and record.read_text().strip() == source.label and new_cluster.holds_data(directory)
@@ -101,20 +103,21 @@ def _replace_state(
 ) -> NewCluster:
     directory, now, rng = options.directory, dt.datetime.now(dt.UTC), random.SystemRandom()
     address, replaced, hosts = options.public_address or options.address, "", dict[str, str]()
+    members = archive.verify(file, keys).contents.members
     if options.starts:
-        members = archive.verify(file, keys).contents.members
         hosts = {each: at.rpartition(":")[0].strip("[]") for each, at in members.items()}
         address = address or detect_address(hosts.get(name, ""))
         replaced = replaced_master(hosts, name, address)
 
     def adjust(state: State) -> None:
+        _require_lost(members, cluster_settings(state.view()).spec.api.address)
         source.adjust(state, now, with_volumes=with_volumes, starts=options.starts)
         if options.also_worker:
             addresses = list(filter(None, (address, hosts.get(replaced))))
             if node := recovery.remove_replaced_node(state, (name, adoption.node_name()), replaced, addresses):
                 echo(f"this host replaces node {node}")
         setup_marker.begin(directory, setup_marker.RESTORE)
-        (directory / _RESTORED_FROM).unlink(missing_ok=True)
+        (directory / RESTORED_FROM).unlink(missing_ok=True)
 
     async def restore() -> NewCluster:
         at = host_port(address, _RPC_PORT) if address is not None else None
@@ -123,6 +126,22 @@ def _replace_state(
         )
 
     return trio.run(restore)
+
+
+def _require_lost(members: dict[str, str], floating_address: str | None) -> None:
+    """Raise Failure if a master of the backup answers. The floating address also leads to masters added since."""
+    addresses = {f"master {name}": at for name, at in members.items()}
+    if floating_address:
+        addresses["the floating address"] = host_port(floating_address, _RPC_PORT)
+    if alive := reachable_masters(addresses):
+        raise Failure(
+            f"the cluster of this backup still answers: {', '.join(f'{each} ({addresses[each]})' for each in alive)}. "
+            "Restoring it would create a second cluster, so nothing was restored",
+            "to rehearse, use a host that cannot reach the cluster. To take the running cluster back to a backup, run "
+            "`orchestr8 backup restore FILE`. To replace it, run on each of its masters: systemctl stop "
+            "orchestr8-master",
+            4,
+        )
 
 
 def replaced_master(hosts: dict[str, str], name: str, address: str) -> str:
@@ -160,7 +179,7 @@ def _print_join_commands(settings: MasterSettings) -> None:
             flags = "" if name not in masters else " --master --worker" if name in nodes else " --master"
             click.echo(f"  {join} {token.text()} --name {name}{flags}{'' if running_tree() else ' --start'}")
     if masters:
-        echo("Start the masters that still have their data, and they rejoin automatically.")
+        echo("Start the masters that still have their data. They rejoin if this master has a former master's address.")
     if nodes:
         _print_worker_advice(address)
 
@@ -184,8 +203,8 @@ def print_next_steps(done: NewCluster, name: str, config_file: Path) -> None:
     for other in done.members:
         if other != name:
             echo(
-                f"\nOn {other}: if it still has its data, start it and it rejoins automatically. Otherwise run "
-                f"(valid once, for one hour):\n  {member_line(other, None, config_file)}"
+                f"\nOn {other}: if it still has its data and this master has a former master's address, start it. "
+                f"Otherwise run (valid once, for one hour):\n  {member_line(other, None, config_file)}"
             )
     echo("\nFor each worker that lost its disk, this host included:  orchestr8 token create --name NODE")
     _print_worker_advice(done.members[name])

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import datetime as dt
 import random
-import socket
 from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,6 +18,7 @@ import click
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, reporting_errors
+from orchestr8.cli.host.former_masters import reachable_masters
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import ConfigError
 
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from orchestr8.raft.membership.lost_quorum import SurvivingCopy
     from orchestr8.raft.membership.members import Members
 
-_PROBE_SECONDS = 2.0
 _CONFLICT = 4
 
 
@@ -222,22 +220,3 @@ def _require_unreachable(lost: Mapping[str, str]) -> None:
             "check that host with: systemctl status orchestr8-master. If it is not that master, add --force",
             _CONFLICT,
         )
-
-
-def reachable_masters(addresses: Mapping[str, str]) -> list[str]:
-    """Return the names of the masters whose port accepts a connection."""
-
-    def accepts_connection(address: str) -> bool:
-        host, _, port = address.rpartition(":")
-        try:
-            socket.create_connection((host.strip("[]"), int(port)), timeout=_PROBE_SECONDS).close()
-        except OSError:
-            return False
-        return True
-
-    with ThreadPoolExecutor(max_workers=8) as pool:
-        return [
-            name
-            for name, is_reachable in zip(addresses, pool.map(accepts_connection, addresses.values()), strict=True)
-            if is_reachable
-        ]

@@ -23,7 +23,7 @@ from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.api.storage import growth, replication
 from orchestr8.error_boundary import ErrorBoundary
-from orchestr8.errors import Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, Invalid, NotFound, Orchestr8Error, Superseded, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports, request_holds
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
@@ -72,15 +72,19 @@ class NodeService:
         *,
         me: str,
         members: Mapping[str, str],
+        history: Callable[[], node_rpc.History],
         dial: Dial,
         clock: Clock,
         names: NameGenerator,
         rng: random.Random,
         service_cidr: str,
+        outlasted_epoch: Callable[[], int] = lambda: 0,
     ) -> None:
         self._store = store
         self._service_cidr = service_cidr
         self._members = dict(members)
+        self._history = history
+        self._outlasted_epoch = outlasted_epoch
         self._clock = clock
         self._names = names
         self.admit: AdmitWrites = admit_all
@@ -88,11 +92,12 @@ class NodeService:
         self._feeds = Feeds(store)
         self.heartbeats = Heartbeats(me, members, trio.current_time(), lambda: store.view().count("Node"))
         self._usages = UsageCache()
-        self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, rng)
+        self.workers = WorkerSessions(me, self._members, history, dial, self.heartbeats, rng)
         self.rules = RuleConfirmations(store, self.workers, self._feeds.sent_revision)
         self.on_connection = self.workers.on_connection
         self.service = RpcService(
             node_rpc.NODE_REGISTER.handled_by(self._register),
+            node_rpc.NODE_HISTORY.handled_by(self._confirm_history),
             node_rpc.NODE_LEAVE.handled_by(self._leave),
             node_rpc.NODE_HEARTBEAT.handled_by(self._heartbeat),
             node_rpc.NODE_STATUS.handled_by(self._status),
@@ -138,6 +143,8 @@ class NodeService:
         sent: Node = codec.decode("Node", request.node)
         if sent.metadata.name != name:
             raise Forbidden(f"the certificate belongs to node {name} and cannot register node {sent.metadata.name}")
+        if request.history not in (None, history := self._history()):
+            raise Superseded(f"node {name} follows the masters of epoch {request.history}, but this one has {history}")
         now, uid = self._clock.now(), self._names.uid()
         nat = registration.detect_nat(sent, request.local_ip, peer.address.rpartition(":")[0].strip("[]"))
 
@@ -156,7 +163,11 @@ class NodeService:
         node = self._store.view().get(Node, "", name)
         pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
         masters = list(self._members.values())
-        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, may_pin)
+        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, may_pin, history)
+
+    async def _confirm_history(self, peer: RpcPeer, params: None) -> node_rpc.History:
+        await self._store.read_barrier()
+        return self._history()
 
     async def _leave(self, peer: RpcPeer, params: node_rpc.LeaveParams) -> None:
         """Remove the node of an uninstalled worker, unless another machine has since taken its name."""
@@ -173,7 +184,10 @@ class NodeService:
         if heartbeat.leaving:
             self.heartbeats.expect_restart(name, now)
         return node_rpc.HeartbeatResult(
-            list(self._members.values()), apart=True, interval_seconds=self.heartbeats.interval_seconds
+            list(self._members.values()),
+            apart=True,
+            interval_seconds=self.heartbeats.interval_seconds,
+            outlasted_epoch=self._outlasted_epoch(),
         )
 
     async def _record_usage(self, peer: RpcPeer, params: node_rpc.NodeUsage) -> None:

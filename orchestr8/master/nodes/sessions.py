@@ -26,6 +26,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.state.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.methods import Params, Response, RpcCall, RpcStream, TypedStream, sites, volumes, workers
+from orchestr8.rpc.methods.nodes import History
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.upgrade.inbox import UPGRADE_HOST
 from orchestr8.util.retries import Backoff
@@ -56,7 +57,7 @@ class ReportParams(msgspec.Struct, frozen=True):
 
     Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
     can be discarded. ``silent`` names the nodes whose heartbeats have stopped, and ``skipping`` holds the seconds
-    for which others will send none. Older masters send neither.
+    for which others will send none. Older masters send neither, and no ``history``.
     """
 
     master: str
@@ -65,6 +66,7 @@ class ReportParams(msgspec.Struct, frozen=True):
     ages: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)]
     silent: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = ()
     skipping: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
+    history: History | None = None
 
 
 class RelayParams(msgspec.Struct, frozen=True):
@@ -94,11 +96,18 @@ class WorkerSessions:
     """
 
     def __init__(
-        self, me: str, members: dict[str, str], dial: Dial, heartbeats: Heartbeats, rng: random.Random
+        self,
+        me: str,
+        members: dict[str, str],
+        history: Callable[[], History],
+        dial: Dial,
+        heartbeats: Heartbeats,
+        rng: random.Random,
     ) -> None:
         self._me = me
         self._members = members
         self._members_changed = trio.Event()
+        self._history = history
         self._dial = dial
         self._heartbeats = heartbeats
         self._rng = rng
@@ -307,9 +316,12 @@ class WorkerSessions:
         self._report_count += 1
         now = trio.current_time()
         ages, silent = self._heartbeats.report(now), tuple(self._heartbeats.silent_nodes(now))
-        return ReportParams(self._me, self._instance, self._report_count, ages, silent, self._heartbeats.skipping(now))
+        skipping = self._heartbeats.skipping(now)
+        return ReportParams(self._me, self._instance, self._report_count, ages, silent, skipping, self._history())
 
     def _merge_report(self, report: ReportParams) -> None:
+        if report.history not in (None, self._history()):  # its workers must not get this cluster's requests
+            raise Forbidden(f"{report.master} and {self._me} belong to different copies of the cluster")
         instance, number = self._newest.get(report.master, (0, 0))
         if report.instance == instance and report.number < number:
             return

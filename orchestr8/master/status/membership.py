@@ -48,22 +48,25 @@ class MasterMembership:
         return None
 
     def fingerprint(self) -> str:
-        """Return a short string that changes whenever a master is added, removed or moved."""
-        return f"{zlib.crc32(repr(self.addresses()).encode()):08x}"
+        """Return a short string that changes whenever a master is added, joins, is removed or moves."""
+        return f"{zlib.crc32(repr((self.addresses(), self.joined_addresses())).encode()):08x}"
 
     async def follow(self, use: Callable[[Mapping[str, str], Iterable[str]], None]) -> None:
-        """Call ``use`` with the addresses and voters, now and after every change. Never returns."""
+        """Call ``use`` with the joined masters' addresses and the voters, now and after every change. Never returns."""
         known: Members | None = None
         while True:
             current = self._store.members()
             if current != known:
                 known = current
-                use(current.addresses, current.voters)
+                use(current.joined_addresses, current.voters)
             with trio.move_on_at(next_tick(_POLL_SECONDS)):
                 await self._store.admin.wait_for_change()
 
     def addresses(self) -> dict[str, str]:
         return self._store.members().addresses
+
+    def joined_addresses(self) -> dict[str, str]:
+        return self._store.members().joined_addresses
 
     def host_names(self) -> frozenset[str]:
         """Return the masters' names and hosts. No other host may get a certificate for them."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from orchestr8 import limits
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.health.disk_reserve import DiskReserve
 from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.transport import PeerTransport
+from orchestr8.rpc.methods.nodes import History
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +82,7 @@ class RaftStatus:
     has_kept_log: bool = False
     longer_log: str = ""
     replacement: Replacement | None = None
+    history: History = field(default_factory=History)
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +197,7 @@ def raft_status(
         members=replica.members.addresses,
         voters=replica.members.voters,
         epoch=replica.members.epoch,
+        history=replica.members.history,
         refusal_reasons=dict(transport.refusal_reasons),
         connected=tuple(sorted(replica.connected)),
         last_contact_seconds=last_contact_seconds(driver, now),
@@ -205,5 +208,5 @@ def raft_status(
         stale_disks=stale_disks,
         has_kept_log=has_kept_log,
         longer_log=longer_log,
-        replacement=transport.replacement,
+        replacement=transport.succession.replacement,
     )

@@ -23,14 +23,14 @@ from orchestr8.raft.files import journal as journals
 from orchestr8.raft.files import snapshot
 from orchestr8.raft.files.disk import IDENTITY, Disk
 from orchestr8.raft.membership.members import Member, Members
-from orchestr8.raft.membership.replaced import REPLACED
+from orchestr8.raft.membership.replaced import OUTLASTED, REPLACED
 from orchestr8.store.state import State
 
 _log = structlog.get_logger("orchestr8.raft")
 
 FOUNDING = "founding"
 DISTRUSTED = "distrusted"
-_RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED)  # moved aside together with the log
+_RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED, OUTLASTED)  # moved aside together with the log
 _NEXT = "founding.next"
 _NEXT_SNAPSHOT = "next-snapshot"
 ASIDE = "aside-"

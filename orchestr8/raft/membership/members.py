@@ -21,6 +21,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from orchestr8.raft.core.quorum import is_majority
+from orchestr8.rpc.methods.nodes import History
 from orchestr8.util.digits import is_whole_number
 
 INVITED = "?"  # id of a member that may join with an empty disk but has not joined yet
@@ -53,6 +54,15 @@ class Members(msgspec.Struct, frozen=True, array_like=True):
     @property
     def addresses(self) -> dict[str, str]:
         return {name: member.address for name, member in sorted(self.members.items())}
+
+    @property
+    def joined_addresses(self) -> dict[str, str]:
+        """Omit the invited members. After a restore, their addresses may still be those of the original cluster."""
+        return {name: address for name, address in self.addresses.items() if self.members[name].id != INVITED}
+
+    @property
+    def history(self) -> History:
+        return History(self.epoch, self.cluster)
 
     def is_member(self, name: str, id: str) -> bool:
         return name in self.members and self.members[name].id == id

@@ -1,7 +1,7 @@
-"""Records that the cluster was recovered or restored without this master, which makes its state obsolete.
+"""Records whether this master has yielded to a cluster that was recovered or restored without it (succession.py).
 
-A master learns this from a peer with a newer epoch. The record is a file because `orchestr8 master recover` runs while
-the master is stopped, and must not create a second cluster from the obsolete state.
+If it has, its state is obsolete. The record is a file because `orchestr8 master recover` runs while the master is
+stopped, and must not create a second cluster from the obsolete state.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import msgspec
 from orchestr8.raft.files.disk import Disk
 
 REPLACED = "replaced"
+OUTLASTED = "outlasted"  # the latest epoch that this master has met while it had a quorum
 
 
 class Replacement(msgspec.Struct, frozen=True):
@@ -49,3 +50,16 @@ async def load_replacement(disk: Disk, epoch: int) -> Replacement | None:
     except msgspec.MsgspecError:
         return None
     return replacement if replacement.epoch > epoch else None
+
+
+async def save_outlasted_epoch(disk: Disk, epoch: int) -> None:
+    """Write the record durably. Raises OSError."""
+    await disk.replace(OUTLASTED, [msgspec.json.encode(epoch)])
+
+
+async def load_outlasted_epoch(disk: Disk) -> int:
+    """Return the recorded epoch, or 0 if the record is missing or damaged."""
+    try:
+        return msgspec.json.decode(await disk.read(OUTLASTED), type=int) if OUTLASTED in await disk.names() else 0
+    except msgspec.MsgspecError:
+        return 0

@@ -23,9 +23,20 @@ _EVENTS_PER_CALL = 200
 _CONTAINERS_MAX = 256  # per pod
 
 
+class History(msgspec.Struct, frozen=True):
+    """Tells a cluster apart from the copies that were recovered or restored from it, which have the same CA."""
+
+    epoch: int = 0
+    cluster: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.epoch}-{self.cluster}" if self.cluster else str(self.epoch)
+
+
 class RegisterParams(msgspec.Struct, frozen=True):
     node: bytes  # JSON of a Node
     local_ip: str = ""  # the source address as the worker sees it; older workers do not send it
+    history: History | None = None  # of the masters that the worker follows; others raise Superseded
 
 
 class NodeRegistration(msgspec.Struct, frozen=True):
@@ -34,6 +45,7 @@ class NodeRegistration(msgspec.Struct, frozen=True):
     heartbeat_seconds: float = limits.HEARTBEAT_SECONDS
     masters: list[str] = []
     may_pin_sandboxes: bool = False  # no rollback leads to a worker that would remove pods without an infra container
+    history: History | None = None
 
 
 class HeartbeatParams(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -47,6 +59,7 @@ class HeartbeatResult(msgspec.Struct, frozen=True):
     masters: list[str] = []
     apart: bool = False  # the master accepts heartbeats on a separate connection
     interval_seconds: float = limits.HEARTBEAT_SECONDS  # the longest that the worker may wait between heartbeats
+    outlasted_epoch: int = 0  # of a restored copy that has run at the same time as these masters
 
 
 class LeaveParams(msgspec.Struct, frozen=True):
@@ -232,6 +245,7 @@ class ReclaimedImage(msgspec.Struct, frozen=True):
 
 
 NODE_REGISTER = RpcCall[RegisterParams, NodeRegistration]("node.register", NODES)
+NODE_HISTORY = RpcCall[None, History]("node.history", NODES)  # only a master with a quorum responds
 NODE_HEARTBEAT = RpcCall[HeartbeatParams, HeartbeatResult]("node.heartbeat", NODES)
 NODE_LEAVE = RpcCall[LeaveParams, Empty]("node.leave", NODES)
 NODE_ASSIGNMENTS = RpcStream[AssignmentsParams, None, AssignmentsMessage]("node.assignments", NODES)

@@ -75,7 +75,7 @@ class HollowNode:
             outbox=self._outbox,
             facts=SimpleNamespace(boot_id=self.name),
             assignments=lambda: SimpleNamespace(revision=0),
-            host=SimpleNamespace(save=_discard),
+            host=SimpleNamespace(save=_discard, load=_discard),
         )
         session = Session(
             context,
@@ -164,7 +164,7 @@ class HollowNode:
         return PingAnswer(params.node in self._powered)
 
 
-async def _discard(name, data):
+async def _discard(name, data=None):
     """Stand in for the worker's disk."""
 
 

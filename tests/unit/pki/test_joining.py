@@ -85,6 +85,8 @@ class Roster(dict[str, str]):
     def addresses(self) -> dict[str, str]:
         return dict(self)
 
+    joined_addresses = addresses
+
     async def admit(self, name, address, *, held):
         await trio.lowlevel.checkpoint()
         if self.refusal is not None:

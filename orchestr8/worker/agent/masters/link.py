@@ -19,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.clock import Clock
 
-MASTERS_FILE = "masters"
+MASTERS_FILE, HISTORY_FILE = "masters", "masters-history"
 _MAX_ADDRESSES = 32
 _ADDRESS_CHARS = 256
 

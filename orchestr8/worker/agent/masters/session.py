@@ -18,7 +18,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
-from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import NotFound, Orchestr8Error, Superseded, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import nodes as node_rpc
@@ -30,6 +30,7 @@ from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat
+from orchestr8.worker.agent.masters.history import FollowedHistory
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink
 
 _CALL_SECONDS = 10.0
@@ -78,6 +79,7 @@ class Session:
         self._on_heartbeat = on_heartbeat
         self._link = link
         self._book = link.book
+        self._history = FollowedHistory(context.host, network)
         self._random = random
         self._failed_masters: set[str] = set()  # masters tried since the last successful heartbeat
         self._addresses_changed = Wakeup()
@@ -100,7 +102,9 @@ class Session:
 
     async def run(self) -> None:
         """Run one session after another until cancelled."""
+        await self._history.load()
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._history.keep_saved)
             nursery.start_soon(self._save_addresses)
             await self._cycle_masters()
 
@@ -147,7 +151,7 @@ class Session:
         try:
             async with connect(self._network, address, self._service) as connection:
                 with trio.fail_after(_CALL_SECONDS + self._patience_seconds):
-                    await self._register(connection)
+                    history = await self._register(connection)
                 self._context.outbox.resend_all()
                 get_logger().info("master session started", master=address)
                 self._link.connection = connection
@@ -157,8 +161,12 @@ class Session:
                     nursery.start_soon(run_part, "connection", connection.wait_closed)
                     nursery.start_soon(run_part, "use of the old node IP", self._link.reconnect_due.wait)
                     nursery.start_soon(run_part, "heartbeat", self._send_heartbeats, connection)
-                    nursery.start_soon(run_part, "assignments", self._receive_assignments, connection)
+                    nursery.start_soon(run_part, "assignments", self._receive_assignments, connection, history)
                     nursery.start_soon(run_part, "status", self._send_statuses, connection)
+        except Superseded as error:
+            reasons.append(error.message)
+            if await self._history.reconsider(address, self._book.others):
+                return await self._run_session(address)
         except Orchestr8Error as error:
             reasons.append(error.message)
         except trio.TooSlowError:
@@ -168,13 +176,14 @@ class Session:
             self._on_heartbeat(None)
         return reasons[0] if reasons else "closed"
 
-    async def _register(self, connection: RpcConnection) -> None:
-        params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip)
+    async def _register(self, connection: RpcConnection) -> node_rpc.History | None:
+        params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip, self._history.current)
         response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
         self._link.may_pin_sandboxes = response.may_pin_sandboxes
         self._allowed_seconds = response.heartbeat_seconds
         self._on_registered(response)
+        return response.history
 
     def _update_addresses(self, response: node_rpc.NodeRegistration | node_rpc.HeartbeatResult) -> None:
         """Update the list of master addresses from a response."""
@@ -196,6 +205,7 @@ class Session:
             try:
                 response = await self._send_heartbeat_in_time(connection)
                 self._update_addresses(response)
+                self._history.note_outlasted(response.outlasted_epoch)
                 self._link.answered(started_at)
                 self._failed_masters.clear()
                 self._in_touch.set()
@@ -285,10 +295,11 @@ class Session:
                 await self._context.outbox.send(connection)
             self._context.outbox.resend_all()
 
-    async def _receive_assignments(self, connection: RpcConnection) -> None:
+    async def _receive_assignments(self, connection: RpcConnection, history: node_rpc.History | None) -> None:
         params = node_rpc.AssignmentsParams(self._context.assignments().revision, reads_packs=True)
         self._link.assignments_are_current(False)
         async with node_rpc.NODE_ASSIGNMENTS.open(connection.stream, params) as stream:
             async for message in stream:
+                self._history.follow(history)
                 self._deliver(message)
                 self._link.assignments_are_current(not message.get("more"))

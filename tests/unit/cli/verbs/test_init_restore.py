@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 import subprocess
 from pathlib import Path
 from unittest.mock import Mock
@@ -11,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.backup import archive
+from orchestr8.backup import archive, new_cluster
 from orchestr8.backup.new_cluster import NewCluster
 from orchestr8.cli.verbs import init_restore
 from orchestr8.cli.verbs.init import init
@@ -43,6 +44,7 @@ def test_interrupted_restore_is_repeated_but_a_finished_one_is_kept(
 ) -> None:
     places = [f"--config={tmp_path}/master.toml", f"--data-dir={tmp_path}/state", f"--kubeconfig={tmp_path}/admin"]
     restore = [*places, "--name=m1", f"--restore={build.backup(tmp_path)}", f"--recovery-key={build.KEY.text()}"]
+    monkeypatch.setattr(init_restore, "reachable_masters", lambda addresses: [])  # 10.0.0.1 may exist
     with monkeypatch.context() as patched:
         patched.setattr(init_restore, "_write_settings", Mock(side_effect=KeyboardInterrupt))
         assert CliRunner().invoke(init, restore).exit_code != 0
@@ -52,3 +54,27 @@ def test_interrupted_restore_is_repeated_but_a_finished_one_is_kept(
     assert repeated.exit_code == 0, repeated.output
     assert load_master(tmp_path / "master.toml").members == {"m1": "10.0.0.1:7443"}
     assert CliRunner().invoke(init, restore).exit_code == 4
+
+
+def test_restore_is_refused_while_a_former_master_answers(tmp_path: Path) -> None:
+    places = [f"--config={tmp_path}/master.toml", f"--data-dir={tmp_path}/state", f"--kubeconfig={tmp_path}/admin"]
+    options = ["--name=spare", "--address=127.0.0.9", "--force", f"--recovery-key={build.KEY.text()}"]
+    restore, state, authority = (
+        [*places, *options, f"--restore={tmp_path}/a.o8b"],
+        build.state(),
+        build.authority(),
+    )
+    with socket.create_server(("127.0.0.2", 0)) as former:
+        address = f"127.0.0.2:{former.getsockname()[1]}"
+        contents = archive.Contents(
+            ca_pem=authority.certificate_pem, ca_key_pem=authority.key_pem, members={"m2": address}, network={}
+        )
+        archive.write(tmp_path / "a.o8b", build.KEY, build.header(state), contents, state.dump_for_backup())
+        refused = CliRunner().invoke(init, restore)
+    assert refused.exit_code == 4 and f"still answers: master m2 ({address})" in " ".join(refused.output.split())
+    assert not new_cluster.holds_data(tmp_path / "state") and not (tmp_path / "master.toml").exists()
+
+    restored = CliRunner().invoke(init, restore)
+    assert restored.exit_code == 0, restored.output
+    kubeconfig = (tmp_path / "admin").read_text()
+    assert "127.0.0.9" in kubeconfig and "127.0.0.2" not in kubeconfig, "commands must not fail over to the original"

@@ -58,6 +58,7 @@ class Cluster:
                     store,
                     me=name,
                     members=MEMBERS,
+                    history=lambda: store.members().history,
                     dial=lambda address: connect(host, address),
                     clock=clock,
                     names=names,

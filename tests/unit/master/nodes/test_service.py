@@ -59,6 +59,7 @@ async def test_registration_creates_the_node(autojump_clock: trio.abc.Clock) -> 
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         answer = await register(worker)
         assert answer == {
+            "history": {"epoch": 0, "cluster": ""},
             "pod_cidr": "",
             "service_cidr": "10.96.0.0/16",
             "heartbeat_seconds": 1.0,

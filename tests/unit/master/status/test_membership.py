@@ -64,7 +64,7 @@ async def test_membership_change_notifies_followers_and_changes_the_fingerprint(
             await of(cluster, "m2").admit("m4", "m4:7443", held=False)
         await trio.sleep(1)
         three = {"m1", "m2", "m3"}
-        assert seen == [(three, three), (three | {"m4"}, three)]
+        assert seen == [(three, three), (three, three)], "workers learn of m4 only once it has joined"
         assert masters.fingerprint() != before
         nursery.cancel_scope.cancel()
 
