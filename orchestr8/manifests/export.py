@@ -10,6 +10,7 @@ import copy
 from typing import Any
 
 from orchestr8.api.machinery.conditions import document_has_finished
+from orchestr8.api.storage.volume import LOCAL_PROVISIONERS
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.manifests.user_fields import Document, authored_part
 
@@ -48,7 +49,7 @@ _SYSTEM_OBJECTS = {
     },
     "Service": {"default/kubernetes", "kube-system/kube-dns"},
     "ServiceCIDR": {"kubernetes"},
-    "StorageClass": {"disk", "local", "replicated"},
+    "StorageClass": {"disk", "host-directory", "local", "replicated"},
     "VolumeSnapshotClass": {"disk"},
 }
 _SYSTEM_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
@@ -123,7 +124,7 @@ def is_created_by_cluster(document: Document) -> bool:
         return annotations.get("rbac.authorization.kubernetes.io/autoupdate") != "false"
     if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _SYSTEM_OBJECTS.get(kind, ()):
         # A user may have given the name to a class of another provisioner before it became a built-in class.
-        return kind != "StorageClass" or document.get("provisioner") in ("orchestr8.io/disk", "orchestr8.io/local")
+        return kind != "StorageClass" or document.get("provisioner") in LOCAL_PROVISIONERS
     if metadata.get("namespace") == "kube-system" and name.startswith("orchestr8-") and "managedFields" not in metadata:
         return True  # internal state of the masters that no client has written to
     if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _SYSTEM_NAMESPACES):

@@ -17,7 +17,7 @@ import ctypes
 import errno
 import os
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple, Self
 
@@ -74,6 +74,11 @@ class ConfinedDirectory:
     def __exit__(self, *_: object) -> None:
         os.close(self.descriptor)
 
+    @property
+    def path(self) -> Path:
+        """Return a path that leads to this very directory for as long as it is open."""
+        return Path(f"/proc/self/fd/{self.descriptor}")
+
     def names(self) -> list[str]:
         return os.listdir(self.descriptor)  # noqa: PTH208 - pathlib cannot list a descriptor
 
@@ -82,6 +87,15 @@ class ConfinedDirectory:
         child = object.__new__(type(self))
         child.descriptor = _open_child(self.descriptor, name)
         return child
+
+    def move(self, names: Iterable[str], destination: ConfinedDirectory) -> None:
+        for name in names:
+            os.rename(name, name, src_dir_fd=self.descriptor, dst_dir_fd=destination.descriptor)
+
+    def copy_permissions(self, source: ConfinedDirectory) -> None:
+        status = os.fstat(source.descriptor)
+        os.fchown(self.descriptor, status.st_uid, status.st_gid)
+        os.fchmod(self.descriptor, stat.S_IMODE(status.st_mode))
 
     def walk(self, *, one_file_system: bool = True, skip_unreadable: bool = False) -> Iterator[WalkEntry]:
         """Yield everything below the directory, each directory after its contents.

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
+import struct
 from pathlib import Path
 
+from orchestr8.util import syscalls
 from orchestr8.util.descriptors import closing_fd
 
 # On these, a block that fallocate(2) has allocated can be overwritten even if the disk is full. btrfs needs NOCOW for
 # that, and an overlay passes the call on. ZFS and bcachefs copy on write, and a file server promises nothing.
 RESERVING_TYPES = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "tmpfs", "overlay"})
+_AT_SYMLINK_NOFOLLOW, _STATX_BTIME, _STATX_BYTES, _BTIME_OFFSET = 0x100, 0x800, 256, 80
 
 
 def mount_id(descriptor: int) -> int:
@@ -29,3 +33,11 @@ def fit_to_disk(max_bytes: int, percent: float, path: Path) -> int:
     """Return a limit that is at most a percentage of the disk that holds, or will hold, the path. Raises OSError."""
     disk = os.statvfs(next(each for each in (path, *path.parents) if each.exists()))
     return min(max_bytes, int(disk.f_blocks * disk.f_frsize * percent / 100) or max_bytes)
+
+
+def birth_ns(directory: int, name: str) -> int:
+    """Return when a file was created, or 0 if its file system does not record that. Source: statx(2)."""
+    result = ctypes.create_string_buffer(_STATX_BYTES)
+    syscalls.libc.statx(directory, os.fsencode(name), _AT_SYMLINK_NOFOLLOW, _STATX_BTIME, result)
+    seconds, nanoseconds = struct.unpack_from("qI", result, _BTIME_OFFSET)
+    return int(seconds * 10**9 + nanoseconds) if struct.unpack_from("I", result)[0] & _STATX_BTIME else 0

@@ -1,8 +1,7 @@
 """Check hostPath volumes against ``hostPathPrefixes`` in ClusterSettings. Pure.
 
 Paths are normalised and compared by component: ``/srv`` covers ``/srv//a/.`` but not ``/srvx``. The node resolves
-symlinks (worker/agent/host/volumes/host_paths.py). PersistentVolumes are exempt, because only administrators create
-them.
+symlinks (worker/agent/host/volumes/host_paths.py). PersistentVolumes that administrators create are exempt.
 """
 
 from __future__ import annotations
@@ -37,3 +36,8 @@ def describe_violations(spec: PodSpec, prefixes: Sequence[str]) -> str:
         if volume.host_path is not None and prefixes and not covering_prefix(volume.host_path.path, prefixes)
     ]
     return f"violates hostPathPrefixes of this cluster ({', '.join(prefixes)}): {', '.join(outside)}" if outside else ""
+
+
+def overlap(first: str, second: str) -> bool:
+    """Return whether either path contains the other."""
+    return bool(covering_prefix(first, (second,)) or covering_prefix(second, (first,)))

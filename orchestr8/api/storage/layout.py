@@ -7,6 +7,7 @@ import msgspec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.csi_volume import csi_source, is_read_only
+from orchestr8.api.storage.host_directory import HostDirectory, host_directory_of
 from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, volume_export
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume, is_locally_provisioned
 
@@ -16,6 +17,7 @@ WAL_FEATURE = "PointInTimeRecovery"  # the worker archives and restores WAL, and
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
 NOCOW_FEATURE = "NoCowVolumes"  # they are overwritten in place, and the node reports the older ones that are not
+HOST_DIRECTORY_FEATURE = "HostDirectoryVolumes"  # the worker backs up and restores a directory that a user chose
 # Annotation of a volume: the nodes, separated by commas, whose copy was created without NOCOW_FEATURE.
 OUTDATED_LAYOUT_ON = "orchestr8.io/outdated-layout-on"
 OUTDATED_LAYOUT, CURRENT_LAYOUT = "outdated-layout", "current-layout"  # a node's reports on its copy
@@ -27,12 +29,13 @@ _METADATA_BYTES = 256 * _MIB
 class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A plain directory if ``fs_type`` is empty, and otherwise a file system that holds ``size_bytes`` of data.
 
-    With ``export``, the directory is there instead of on the node's disk.
+    With ``export``, the directory is there instead of on the node's disk. With ``host_directory``, it is that one.
     """
 
     fs_type: str = ""
     size_bytes: int = 0
     export: NfsExport | None = None
+    host_directory: HostDirectory | None = None
 
     @property
     def reserved_bytes(self) -> int:
@@ -46,6 +49,8 @@ class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return the features that a node needs to hold the volume."""
         if self.export is not None:
             return frozenset({NFS_FEATURE})
+        if self.host_directory is not None:
+            return frozenset({HOST_DIRECTORY_FEATURE})
         if self.fs_type == BTRFS:
             return frozenset({DISK_FEATURE, BTRFS_FEATURE})
         return frozenset({DISK_FEATURE} if self.fs_type else ())
@@ -54,7 +59,9 @@ class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 def layout_of(volume: PersistentVolume) -> VolumeLayout:
     size_bytes = quantity.memory_bytes(volume.spec.capacity.get("storage", "0"))
     if volume.metadata.annotations.get(PROVISIONED_BY) != DISK_PROVISIONER or volume.spec.local is None:
-        return VolumeLayout(size_bytes=size_bytes, export=volume_export(volume))
+        return VolumeLayout(
+            size_bytes=size_bytes, export=volume_export(volume), host_directory=host_directory_of(volume)
+        )
     return VolumeLayout(fs_type=volume.spec.local.fs_type or BTRFS, size_bytes=size_bytes)
 
 

@@ -17,6 +17,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 PROVISIONER = "orchestr8.io/local"  # a directory on a node's disk, created and removed by that node
 DISK_PROVISIONER = "orchestr8.io/disk"  # likewise, but a file system of its own with a size limit
 HOST_PROVISIONER = "orchestr8.io/host-directory"  # a directory that a user chose, which is never removed
+LOCAL_PROVISIONERS = (PROVISIONER, DISK_PROVISIONER, HOST_PROVISIONER)
 LOCAL_CLASS, DISK_CLASS = "local", "disk"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"  # annotation
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"  # annotation of a volume provisioned for a claim
@@ -163,8 +164,8 @@ class PersistentVolume(Object, frozen=True, kw_only=True):
 
 
 def is_locally_provisioned(volume: PersistentVolume) -> bool:
-    """Return whether one of our provisioners manages the volume, so that a node creates and removes its directory."""
-    return volume.metadata.annotations.get(PROVISIONED_BY) in (PROVISIONER, DISK_PROVISIONER)
+    """Return whether one of our provisioners manages the volume, whose files are on the disk of one node."""
+    return volume.metadata.annotations.get(PROVISIONED_BY) in LOCAL_PROVISIONERS
 
 
 def stale_nodes(volume: PersistentVolume) -> frozenset[str]:

@@ -8,12 +8,10 @@ because it must also match its WAL or journal.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import hashlib
 import heapq
 import os
 import stat
-import struct
 import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -23,6 +21,7 @@ from orchestr8.backup.restic.messages import DATABASE_CHANGED
 from orchestr8.backup.sqlite.headers import database_suffix
 from orchestr8.util import syscalls
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.file_systems import birth_ns
 from orchestr8.util.trees import BLOCK_BYTES
 
 _REMEMBERED_MAX = 20_000  # the most recently changed files; the others are judged by their timestamps alone
@@ -32,7 +31,6 @@ _SAMPLES, _SAMPLE_BYTES = 64, 64 << 10
 _HEAD_BYTES = 4096
 _HOLES_MAX, _FILLED_BYTES = 10_000, 1 << 20  # restic restores the start of a hole as part of the preceding chunk
 _USER_ATTRIBUTES = ("user.", "trusted.", "system.posix_acl_", "security.capability")
-_AT_SYMLINK_NOFOLLOW, _STATX_BTIME, _STATX_BYTES, _BTIME_OFFSET = 0x100, 0x800, 256, 80
 
 _Identity = tuple[int, int, str]
 
@@ -132,7 +130,9 @@ class VolumeSurvey:
         return min(status.st_mtime_ns, status.st_ctime_ns) > self._started_ns
 
     def _was_rewritten(self, entry: WalkEntry, status: os.stat_result, file: int, *, is_text: bool) -> bool:
-        if _birth_ns(entry) > self._started_ns:  # a new file can have the name and inode number of a deleted one
+        if (
+            birth_ns(entry.parent, entry.name) > self._started_ns
+        ):  # a new file can have the name and inode number of a deleted one
             return False
         before = self._before.get(_identity(entry, status))
         if before is None:
@@ -178,11 +178,3 @@ def _hole_bytes(entry: WalkEntry, status: os.stat_result) -> int:
                 end = status.st_size
             total += max(end - start - _FILLED_BYTES, 0)
     return total
-
-
-def _birth_ns(entry: WalkEntry) -> int:
-    """Return when the file was created, or 0 if its file system does not record that. Source: statx(2)."""
-    result = ctypes.create_string_buffer(_STATX_BYTES)
-    syscalls.libc.statx(entry.parent, os.fsencode(entry.name), _AT_SYMLINK_NOFOLLOW, _STATX_BTIME, result)
-    seconds, nanoseconds = struct.unpack_from("qI", result, _BTIME_OFFSET)
-    return int(seconds * 10**9 + nanoseconds) if struct.unpack_from("I", result)[0] & _STATX_BTIME else 0

@@ -13,6 +13,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import describe_doubt, read_backup_status
+from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import read_replication
@@ -33,6 +34,8 @@ def describe_backup(at: dt.datetime | None) -> str:
 def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[str]]) -> str:
     """Return what happens to a deleted volume's data. ``features`` holds each node's features by hostname."""
     node = storage.node_of(volume)
+    if (directory := host_directory_of(volume)) is not None:
+        return f"stays in {directory.path} on node {node}"
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
         return "is kept, because its volume is retained"
     if (export := volume_export(volume)) is not None:

@@ -37,6 +37,7 @@ from orchestr8.master.clones.session import CloneSession
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.policy.host_directories import access_problem
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage.provisioning.bindings import bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import choose_node, placed_on, provision_local_volume
@@ -72,6 +73,8 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
         if (volume := _original(session, claim)) is None:
             continue
         name = claim["metadata"]["name"]
+        if problem := access_problem(session.view, volume):
+            raise OperationFailed(problem, f"or skip it: orchestr8 annotate pvc/{name} -n {session.source} {SKIP}=true")
         if session.parameters.from_backup:
             if read_target(session.view) is None and not session.parameters.at:
                 raise OperationFailed("the cluster has no backup target", "omit --from-backup")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin, origin_of
 from orchestr8.api.storage.trash_messages import TrashSurvey, has_trash
@@ -48,6 +49,8 @@ def trash_note(claim: RevertedClaim, view: View, trash: TrashSurvey) -> str:
             return f"The claim {key.name} gets its data back as soon as {export.address} responds."
         if not is_own or not storage.is_locally_provisioned(volume) or node is None or not has_trash(node):
             return ""
+        if host_directory_of(volume) is not None:
+            return ""  # its files never go to the trash
         if storage.DIRECTORY_CREATED not in volume.metadata.annotations and node.is_ready:
             return ""  # no pod has ever used it
         return (

@@ -16,6 +16,7 @@ from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
@@ -335,6 +336,10 @@ def _rebind_volume(
             plan.notes.append(note)
             return True
         claim["spec"].pop("volumeName", None)
+        if claim["spec"].get("storageClassName") == HOST_CLASS:
+            path = claim["metadata"].get("annotations", {}).get(HOST_DIRECTORY)
+            plan.notes.append(f"The claim {key.name} gets the files that are now in {path} on its node.")
+            return False
         why = (
             "its data belongs to a deleted namespace, and only a user who may create claims in all namespaces can "
             "bring that back."

@@ -31,7 +31,7 @@ from orchestr8.api.validation.metadata import template_problem
 from orchestr8.applications.databases.start_scripts import with_present_script
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access import service_accounts
-from orchestr8.master.policy import nfs_exports
+from orchestr8.master.policy import host_directories, nfs_exports
 from orchestr8.master.policy.namespace_limits import limit_ranges
 from orchestr8.master.policy.namespace_limits.quota_enforcement import has_limits, is_short_of_store, limit_violation
 from orchestr8.master.state import cluster_settings
@@ -114,6 +114,7 @@ def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> st
         pod_security.describe_violations(spec, level)
         or (nfs_exports.describe_violations(spec, view) if level != "privileged" else "")
         or host_paths.describe_violations(spec, cluster_settings.cluster_settings(view).spec.nodes.host_path_prefixes)
+        or host_directories.describe_violations(spec, namespace, view)
     )
 
 

@@ -16,6 +16,7 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume, class_of
 from orchestr8.errors import BadRequest, NotFound
+from orchestr8.master.policy.host_directories import access_problem
 from orchestr8.master.storage.access.lock_steps import holder_of, pods_using
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.health.failover import FAILOVER_REASONS
@@ -183,6 +184,8 @@ def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolume
             f'persistentvolumeclaim "{name}" is not on a disk that orchestr8 manages (volume '
             f"{volume.metadata.name}): use the tools of its storage system"
         )
+    if problem := access_problem(view, volume):
+        raise BadRequest(problem)
     return claim, volume
 
 

@@ -18,6 +18,7 @@ from orchestr8.api.pods.matching import NodeLabels, term_matches
 from orchestr8.api.pods.pod import NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.host_directory import HOST_DIRECTORY, HostDirectory
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
@@ -59,6 +60,9 @@ def capacity_bytes(volume: PersistentVolume) -> int:
 
 def requested_layout(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> VolumeLayout:
     """Return how a node would store a new volume of the class for the claim."""
+    if is_host_class(storage_class):
+        directory = HostDirectory(path=claim.metadata.annotations.get(HOST_DIRECTORY, ""))
+        return VolumeLayout(size_bytes=requested_bytes(claim), host_directory=directory)
     if storage_class is None or storage_class.provisioner != storage.DISK_PROVISIONER:
         return VolumeLayout(size_bytes=requested_bytes(claim))
     return VolumeLayout(fs_type=storage_class.parameters.get("fsType", BTRFS), size_bytes=requested_bytes(claim))
@@ -183,7 +187,11 @@ def selected_node(claim: PersistentVolumeClaim) -> str:
 
 def is_local(storage_class: StorageClass | None) -> bool:
     """Return whether a built-in provisioner creates the class's volumes on a node's own disk."""
-    return storage_class is not None and storage_class.provisioner in (storage.PROVISIONER, storage.DISK_PROVISIONER)
+    return storage_class is not None and storage_class.provisioner in storage.LOCAL_PROVISIONERS
+
+
+def is_host_class(storage_class: StorageClass | None) -> bool:
+    return storage_class is not None and storage_class.provisioner == storage.HOST_PROVISIONER
 
 
 def has_external_provisioner(storage_class: StorageClass | None) -> bool:

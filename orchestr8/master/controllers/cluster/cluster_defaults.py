@@ -18,6 +18,7 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.storage.replication import COPIES_PARAMETER, REPLICATED_CLASS
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.access import trust_record
@@ -37,6 +38,7 @@ _STORAGE_CLASSES: dict[str, tuple[str, dict[str, str]]] = {  # name -> provision
     storage.LOCAL_CLASS: (storage.PROVISIONER, {}),
     storage.DISK_CLASS: (storage.DISK_PROVISIONER, {}),
     REPLICATED_CLASS: (storage.DISK_PROVISIONER, {COPIES_PARAMETER: "2"}),
+    HOST_CLASS: (storage.HOST_PROVISIONER, {}),
 }
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.api.storage.trash_entry import SUPERSEDED
 from orchestr8.api.storage.trash_messages import TrashItem
 from orchestr8.master.storage.health.backups import ClaimedVolume
@@ -25,6 +26,15 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
     """Yield a problem for each such copy that is still in the ``trash``, which is sorted oldest first."""
     meta = claimed.volume.metadata
     for node in returned_nodes(claimed):
+        if (directory := host_directory_of(claimed.volume)) is not None and node != storage.node_of(claimed.volume):
+            yield Problem(
+                reason=WRITES_SUPERSEDED,
+                cause=f"node {node} has returned after a backup replaced its data. The writes between that backup and "
+                f"the outage are missing from the claim; unless that node lost its disk, they are in {directory.path}",
+                hurts=claimed.subject,
+                remedy=f"orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-  # once you have copied what you need",
+                lasting=True,
+            )
         own = (each for each in trash if (each.node, each.entry.origin.uid) == (node, meta.uid))
         items = [each for each in own if each.entry.origin.reason == SUPERSEDED]
         if not items:

@@ -13,6 +13,7 @@ from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSe
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.growth import allocated_size
+from orchestr8.api.storage.host_directory import CONFINED_TO, HostDirectory, host_directory_of
 from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE
 from orchestr8.api.storage.nas import NFS_FINALIZER, NFS_PROVISIONER, OWN_CACHE, NfsExport
 from orchestr8.api.storage.volume import (
@@ -52,6 +53,8 @@ def choose_node(
     capable = [each for each in allowed if features <= set(each.status.declared_features)]
     if allowed and not capable:
         subject = f"node {only_name} cannot" if only_name else "no node can"
+        if layout.host_directory is not None:
+            return f"{subject} use a directory as a volume: finish the upgrade with `orchestr8 upgrade`"
         if any(layout.features <= set(each.status.declared_features) for each in allowed):
             return f"{subject} replicate volumes: that needs DRBD 8.4; see `orchestr8 doctor`"
         if layout.fs_type == BTRFS and any(DISK_FEATURE in each.status.declared_features for each in allowed):
@@ -70,20 +73,26 @@ def choose_node(
     return max(fitting, key=lambda each: (free_bytes(volumes, each), each.metadata.name))
 
 
-def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> PersistentVolume:
+def provision_local_volume(
+    claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node, directory: HostDirectory | None = None
+) -> PersistentVolume:
     """Return a local volume for the claim. ``node`` creates it when the first pod starts."""
     fs_type = rules.requested_layout(claim, storage_class).fs_type
     name = f"pvc-{claim.metadata.uid}"
+    if rules.is_host_class(storage_class) and directory is None:  # a copy must never get its original's directory
+        annotations = {storage.PROVISIONED_BY: storage.PROVISIONER}
+    else:
+        annotations = {storage.PROVISIONED_BY: storage_class.provisioner}
     volume = PersistentVolume(
         metadata=ObjectMeta(
             name=name,
-            annotations={storage.PROVISIONED_BY: storage_class.provisioner},
+            annotations=annotations | ({CONFINED_TO: directory.prefix} if directory and directory.prefix else {}),
             finalizers=(storage.NODE_FINALIZER,),
         ),
         spec=PersistentVolumeSpec(
             access_modes=claim.spec.access_modes,
             capacity={"storage": allocated_size(claim)},
-            local=LocalVolumeSource(fs_type=fs_type or None),
+            local=LocalVolumeSource(fs_type=fs_type or None, path=directory.path if directory else ""),
             mount_options=storage_class.mount_options,
             persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
             storage_class_name=storage_class.metadata.name,
@@ -97,7 +106,8 @@ def placed_on(volume: PersistentVolume, node: Node) -> PersistentVolume:
     on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
     selector = NodeSelector(node_selector_terms=(NodeSelectorTerm(match_expressions=(on_node,)),))
     path = f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{volume.metadata.name}/data"
-    local = change(volume.spec.local or LocalVolumeSource(), path=path)
+    directory = host_directory_of(volume)
+    local = change(volume.spec.local or LocalVolumeSource(), path=directory.path if directory else path)
     return change(volume, spec=change(volume.spec, local=local, node_affinity=VolumeNodeAffinity(required=selector)))
 
 

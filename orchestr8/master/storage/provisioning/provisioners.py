@@ -11,6 +11,7 @@ from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.nas import NfsExport, class_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import StorageClass, class_of
+from orchestr8.master.policy.host_directories import AWAITING_POD, requested_directory
 from orchestr8.master.storage.provisioning.binding_plan import BindingPlan
 from orchestr8.master.storage.provisioning.bindings import (
     bound_claim,
@@ -28,6 +29,7 @@ from orchestr8.store.plan import Create
 
 # External provisioners handle only the claims that name them in these annotations. Older ones read the second.
 _PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
+_FAILED = ("Warning", "ProvisioningFailed")
 
 
 def provision(
@@ -78,7 +80,12 @@ def _provision_local(
     if isinstance(chosen, str):
         plan.record_event(claim, "Warning", "ProvisioningFailed", chosen)
         return claim
-    volume = bound_volume(provision_local_volume(claim, storage_class, chosen), claim, plan.now)
+    directory = requested_directory(plan.view, claim) if rules.is_host_class(storage_class) else None
+    if isinstance(directory, str):
+        is_waiting = directory == AWAITING_POD
+        plan.record_event(claim, *(("Normal", "WaitForFirstConsumer") if is_waiting else _FAILED), directory)
+        return claim
+    volume = bound_volume(provision_local_volume(claim, storage_class, chosen, directory), claim, plan.now)
     if is_replicated_class(storage_class):
         volume = with_new_replication(volume, chosen.metadata.name, plan.view.revision)
     if clone_from:

@@ -63,7 +63,8 @@ def affected(changed: Change, view: View) -> Iterator[Key]:
             yield _ALL
     elif isinstance(newest, Pod):
         before = changed.before.obj if changed.before is not None else None
-        if newest.spec.node_name and not _node_of(before) and claims_of(newest):
+        may_prove_access = before is None and any(each.host_path for each in newest.spec.volumes)
+        if (may_prove_access or (newest.spec.node_name and not _node_of(before))) and claims_of(newest):
             yield _ALL
     elif isinstance(newest, Node) and (
         changed.before is None or changed.after is None or _distinct_disk_states(sides) > 1
@@ -93,9 +94,18 @@ class _Binder:
             claim = self._choose_class(claim, default) if is_open else rules.with_class(claim, default.metadata.name)
             if class_of(claim) is None:
                 return
+        if self._needs_own_volume(claim):
+            message = "the restored data gets a volume of its own, because no pod has used the directory yet"
+            self._plan.record_event(claim, "Normal", "Provisioning", message)
+            claim = rules.with_class(claim, storage.LOCAL_CLASS)
         claim = self._bind_to_named_volume(claim) if claim.spec.volume_name else self._find_or_provision(claim)
         if claim != stored:
             self._plan.writes.append(Update(claim))
+
+    def _needs_own_volume(self, claim: PersistentVolumeClaim) -> bool:
+        """Only a pod proves the right to a node's directory, and none is created before such a restore ends."""
+        is_restored = storage.AWAITS_RESTORE in claim.metadata.annotations and not claim.spec.volume_name
+        return is_restored and rules.is_host_class(self._plan.classes.get(class_of(claim) or ""))
 
     def _choose_class(self, claim: PersistentVolumeClaim, default: StorageClass) -> PersistentVolumeClaim:
         if (node := self._node_for(claim)) is None:
@@ -105,7 +115,7 @@ class _Binder:
         if not self._plan.charge_quotas(claim, chosen):
             return claim
         if problem:
-            message = f"the volume is a plain directory, so its backups are live copies: {problem}"
+            message = f"the volume is a plain directory, so it has no restore points but its backups: {problem}"
             self._plan.record_event(claim, "Warning", "SnapshotsUnavailable", message)
         return chosen
 

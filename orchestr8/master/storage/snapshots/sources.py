@@ -11,6 +11,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.master.policy.host_directories import access_problem
 from orchestr8.master.storage.snapshots import objects
 from orchestr8.master.storage.snapshots.relocation import copy_to_search
 from orchestr8.master.volume_rules import matching as rules
@@ -62,6 +63,8 @@ def _claim_source(view: View, namespace: str, name: str) -> DataSource | str:
         return volume
     if not storage.is_locally_provisioned(volume):
         return f'persistentvolumeclaim "{name}" cannot be cloned, because it is neither a local nor a disk volume'
+    if problem := access_problem(view, volume):
+        return problem
     if not is_settled(volume):
         return f'the data of persistentvolumeclaim "{name}" is being moved or restored'
     node = rules.node_holding(volume, view.list(Node))

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.operation import MoveParameters
+from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.operations.requested import OperationRun
@@ -35,7 +36,9 @@ async def perform_move(run: OperationRun) -> None:
 
     def result(written: WriteResult) -> dict[str, Any]:
         is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
-        return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
+        fields = {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
+        left = host_directory_of(bound.volume)
+        return fields | ({"leftDirectory": f"{left.path} on node {bound.node.metadata.name}"} if left else {})
 
     journal, check = ReplacementJournal(run, result), restart_check(deps, run.requester)
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal, check)

@@ -9,11 +9,14 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.pods.host_paths import overlap
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.api.storage.layout import (
     BTRFS,
+    HOST_DIRECTORY_FEATURE,
     NOCOW_FEATURE,
     RESTIC_FEATURE,
     VolumeLayout,
@@ -82,7 +85,25 @@ def destination(
         node = _best_node(view, volume, features)
     if problem := _node_problem(view, volume, node, layout, features):
         raise BadRequest(problem)
+    if (directory := layout.host_directory) is not None:
+        _check_not_shared(view, volume, directory.path, node)
+        directory = msgspec.structs.replace(directory, must_be_empty=not is_on(view, volume, node))
+        layout = msgspec.structs.replace(layout, host_directory=directory)
     return Destination(node, layout, storage_class, REPLACED if own is not None and own.is_ready else SUPERSEDED)
+
+
+def _check_not_shared(view: View, volume: PersistentVolume, path: str, node: Node) -> None:
+    """Raise BadRequest if replacing the files of a node's directory would also replace those of another claim."""
+    for other in view.list(PersistentVolume):
+        meta, directory = other.metadata, host_directory_of(other)
+        if directory is None or meta.name == volume.metadata.name or not volume_space.is_stored_on(other, node):
+            continue
+        has_data = storage.RESTORE_PENDING not in meta.annotations and meta.deletion_timestamp is None
+        if has_data and overlap(path, directory.path):
+            raise BadRequest(
+                f"{path} on node {node.metadata.name} also has the files of another claim, {claim_arguments(other)}. "
+                "Delete the claim that should not restore it, which keeps the files, and deploy its project again"
+            )
 
 
 def will_be_replicated(volume: PersistentVolume, new_class: StorageClass | None) -> bool:
@@ -178,6 +199,8 @@ def _node_problem(
         return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
     if NFS_FEATURE in missing:
         return f"node {name} cannot manage NFS volumes: upgrade it"
+    if HOST_DIRECTORY_FEATURE in missing:
+        return f"node {name} cannot use a directory as a volume: upgrade it"
     if missing == {REPLICATION_FEATURE}:
         return describe_missing_drbd(node)
     if missing:
@@ -196,7 +219,8 @@ def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> 
         claim_ref=rules.claim_reference(claim),
         local=LocalVolumeSource(fs_type=storage_class.parameters.get("fsType")),
     )
-    metadata = ObjectMeta(annotations={storage.PROVISIONED_BY: storage_class.provisioner})
+    provisioner = storage.PROVISIONER if rules.is_host_class(storage_class) else storage_class.provisioner
+    metadata = ObjectMeta(annotations={storage.PROVISIONED_BY: provisioner})
     volume = PersistentVolume(metadata=metadata, spec=spec)
     return with_new_replication(volume, "", 0) if is_replicated_class(storage_class) else volume
 
@@ -260,14 +284,17 @@ def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentV
     source = rules.node_holding(volume, view.list(Node))
     # A node that was removed from the cluster may join again under the same name, with its old copy.
     stale = storage.stale_nodes(volume) | {source.metadata.name if source is not None else storage.node_of(volume)}
-    spec = msgspec.structs.replace(volume.spec, local=LocalVolumeSource(fs_type=to.layout.fs_type or None))
+    directory = to.layout.host_directory
+    local = LocalVolumeSource(fs_type=to.layout.fs_type or None, path=directory.path if directory else "")
+    spec = msgspec.structs.replace(volume.spec, local=local)
     # The new file system may also be smaller, if the old one has grown since the destination was chosen.
     if to.layout.fs_type and to.layout.size_bytes != rules.capacity_bytes(volume):
         spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(to.layout.size_bytes)})
     obsolete = (storage.RESTORE_PENDING, growth.SPACE_REQUEST)
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in obsolete}
     annotations[storage.DIRECTORY_CREATED] = "yes"
-    annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
+    if directory is None:
+        annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
     changed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
     return storage.with_stale_nodes(placed_on(changed, to.node), stale - {to.node.metadata.name, ""}, to.old_copy)
 
@@ -287,6 +314,8 @@ def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> t
     storage_class = view.get(StorageClass, "", class_name)
     if storage_class is None:
         raise NotFound(f'storageclass "{class_name}" not found: see `orchestr8 get storageclasses`')
+    if rules.is_host_class(storage_class):
+        raise BadRequest(f'a volume cannot move to the class "{class_name}": use `local`, `disk` or `replicated`')
     if storage_class.provisioner not in (storage.PROVISIONER, storage.DISK_PROVISIONER):
         raise BadRequest(f'storageclass "{class_name}" is not on a node\'s disk: use `local`, `disk` or `replicated`')
     is_disk = storage_class.provisioner == storage.DISK_PROVISIONER

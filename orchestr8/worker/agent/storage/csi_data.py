@@ -6,8 +6,7 @@ import contextlib
 import datetime as dt
 import math
 import os
-import stat
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import trio
@@ -63,20 +62,9 @@ def _exchange_files(root: Path) -> None:
             kept_name = f"{REPLACED_PREFIX}{dt.datetime.now(dt.UTC):%Y%m%d-%H%M%S}"
             os.mkdir(kept_name, dir_fd=volume.descriptor)
             with volume.subdirectory(kept_name) as kept:
-                _copy_permissions(volume, kept)
-                _move(old, volume, kept)
-        _move(set(incoming.names()) - set(volume.names()), incoming, volume)
-        _copy_permissions(incoming, volume)
+                kept.copy_permissions(volume)
+                volume.move(old, kept)
+        incoming.move(set(incoming.names()) - set(volume.names()), volume)
+        volume.copy_permissions(incoming)
     remove_tree(root / _INCOMING)
     sync_file_system(root)
-
-
-def _move(names: Iterable[str], source: ConfinedDirectory, destination: ConfinedDirectory) -> None:
-    for name in names:
-        os.rename(name, name, src_dir_fd=source.descriptor, dst_dir_fd=destination.descriptor)
-
-
-def _copy_permissions(source: ConfinedDirectory, destination: ConfinedDirectory) -> None:
-    status = os.fstat(source.descriptor)
-    os.fchown(destination.descriptor, status.st_uid, status.st_gid)
-    os.fchmod(destination.descriptor, stat.S_IMODE(status.st_mode))

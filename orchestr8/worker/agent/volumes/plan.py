@@ -159,7 +159,9 @@ def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
             return volume.host_path is None and volume.nfs is None and volume.image is None and volume.csi is None
         claim = claimed[volume.name]
         bound = assignments.volume(claim.spec.volume_name or "") if claim is not None else None
-        return bound is not None and bound.spec.local is not None and storage.is_locally_provisioned(bound)
+        if bound is None or bound.spec.local is None:
+            return False
+        return storage.is_locally_provisioned(bound) and layout_of(bound).host_directory is None
 
     return {volume.name for volume in pod.spec.volumes if is_created(volume)}
 
@@ -312,7 +314,7 @@ def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNe
             uid=uid,
             made=made,
             read_only=use.read_only,
-            layout=layout if layout.fs_type else PLAIN_DIRECTORY,
+            layout=layout if layout.fs_type or layout.host_directory else PLAIN_DIRECTORY,
             is_replicated=read_replication(volume) is not None,
         )
     return LocalVolumeDirectory(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)

@@ -303,6 +303,9 @@ class PodVolumes:
                 path = await host.volumes.ensure_directory(need.volume, make=not need.made, layout=need.layout)
                 if not need.made:
                     self._outbox.volume(VolumeDirectoryReport(need.volume, need.uid, "made"))
+                if (chosen := need.layout.host_directory) is not None and path == chosen.path:
+                    as_path = plan.HostPath(name=need.name, path=path, kind="", prefix=chosen.prefix)
+                    return await self._set_up_volume(pod, as_path)
                 await self._apply_fs_group(pod, need.name, path, read_only=need.read_only, outlives=True)
             case plan.LocalVolumeDirectory():
                 path = need.path

@@ -6,6 +6,7 @@
     VOLUMES/NAME/disk-N       a generation of the class disk (disks/disk.py), staged as incoming-disk-N
     VOLUMES/NAME/incoming-N   staging for a restore or move; renamed to files-N, then the symlink is switched
 
+A volume of the class host-directory has no generation (host_directories.py), until it moves to another class.
 Deleted and replaced files go to the trash (trash.py). Names are validated before they are used in paths.
 Incomplete staging directories are removed at startup.
 """
@@ -32,6 +33,7 @@ from orchestr8.worker.agent.host.volumes.disks.disk import (
     remove_generation,
 )
 from orchestr8.worker.agent.host.volumes.disks.snapshots import load_shared_markers, remove_leftovers
+from orchestr8.worker.agent.host.volumes.host_directories import HostDirectories
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
 _DATA, _NEXT_DATA = "data", "next-data"
@@ -44,6 +46,7 @@ class VolumeDirectories:
         self.root = root
         self._volume_group = volume_group
         self.trash = TrashDirectory(root / ".trash")
+        self.hosted = HostDirectories(root, self.trash)
         self._locks: weakref.WeakValueDictionary[str, threading.RLock] = weakref.WeakValueDictionary()
         self._locks_lock = threading.Lock()
 
@@ -71,8 +74,15 @@ class VolumeDirectories:
     def exists(self, name: str) -> bool:
         return (self._directory(name) / _DATA).is_symlink()
 
+    def is_hosted(self, name: str, layout: VolumeLayout = PLAIN_DIRECTORY) -> bool:
+        """Return whether the volume's files are, or will be, in a user's directory. A generation is always newer."""
+        return not self.exists(name) and (layout.host_directory is not None or self.hosted.has(name))
+
     def ensure(self, name: str, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
         with self.lock(name):  # two pods may request a new volume concurrently, and it must be created only once
+            if layout.host_directory is not None and self.is_hosted(name, layout):
+                self.hosted.ensure(name, layout.host_directory, make)
+                return layout.host_directory.path
             if not self.exists(name):
                 if not make:
                     raise VolumeFailed(
@@ -180,6 +190,7 @@ class VolumeDirectories:
         with self.lock(origin.volume):
             if not directory.is_dir():
                 return
+            self.hosted.forget(origin.volume)
             (directory / _DATA).unlink(missing_ok=True)
             sync_directory(directory)
             self._trash_superseded(directory, origin)
@@ -203,6 +214,7 @@ class VolumeDirectories:
         sync_directory(directory)
         sync_directory(self.root)
         with contextlib.suppress(OSError, VolumeFailed):  # the new files are in place; the next start tries again
+            self.hosted.forget(directory.name)
             self._trash_superseded(directory, replaced)
 
     def _trash_superseded(self, directory: Path, origin: TrashOrigin) -> None:

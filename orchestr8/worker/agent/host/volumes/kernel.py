@@ -6,6 +6,7 @@ Sources: mount(2), move_mount(2). The newer system calls have the same numbers o
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import re
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from orchestr8.util.descriptors import closing_fd
+from orchestr8.util.file_systems import mount_id
 from orchestr8.util.syscalls import AT_FDCWD, ATTR_RDONLY, MS_SLAVE, checked, clone_mount, libc
 
 _MOVE_MOUNT, _MOVE_FROM_DESCRIPTOR = 429, 4
@@ -45,7 +47,7 @@ def make_shared(directory: Path) -> None:
     """Let mounts under a directory propagate between the host and containers. Raises OSError."""
     path = os.fsencode(directory)
     covering = [each for each in _mount_table() if (path + b"/").startswith(each.point.rstrip(b"/") + b"/")]
-    _, point, options = max(reversed(covering), key=lambda each: len(each.point), default=(b"", b"", b""))
+    _, point, options, *_ = max(reversed(covering), key=lambda each: len(each.point), default=_Mount(b"", b"", b""))
     if b" shared:" in options.partition(b" - ")[0]:  # the default under systemd
         return
     if point != path:
@@ -66,7 +68,7 @@ def detach(target: str) -> None:
 def mounted_below(directory: Path) -> list[str]:
     """Return the mount points at or under a directory, in the order they were mounted."""
     prefix = os.fsencode(directory) + b"/"
-    return [os.fsdecode(point) for _, point, _ in _mount_table() if (point + b"/").startswith(prefix)]
+    return [os.fsdecode(each.point) for each in _mount_table() if (each.point + b"/").startswith(prefix)]
 
 
 def mounts_of(device: str, process: str = "self", root: str = "/") -> list[str]:
@@ -82,10 +84,37 @@ def device_at(directory: Path) -> str:
     return next((os.fsdecode(each.source) for each in _mount_table() if each.point == point), "")
 
 
+class Location(NamedTuple):
+    """A directory as every mount table names it: by its file system's device number, and its path in that."""
+
+    device: bytes
+    path: bytes
+
+
+def location_of(directory: str) -> Location:
+    """Raises OSError."""
+    with closing_fd(os.open(directory, os.O_PATH | os.O_CLOEXEC)) as descriptor:
+        wanted, path = b"%d" % mount_id(descriptor), bytes(Path(f"/proc/self/fd/{descriptor}").readlink())
+    for mount in (each for each in _mount_table() if each.id == wanted):
+        return Location(mount.device, mount.root.rstrip(b"/") + path.removeprefix(mount.point.rstrip(b"/")))
+    raise OSError(errno.ENOENT, "its file system is no longer mounted", directory)
+
+
+def can_write_below(location: Location, process: str) -> bool:
+    """Return whether a process has a writable mount of the directory, or of anything in it. Raises OSError."""
+    prefix = location.path.rstrip(b"/") + b"/"
+    return any(
+        each.device == location.device and each.rest.startswith(b"rw") and (each.root + b"/").startswith(prefix)
+        for each in _mount_table(process)
+    )
+
+
 class _Mount(NamedTuple):
     root: bytes  # the mounted directory within its file system
     point: bytes
     rest: bytes
+    id: bytes = b""
+    device: bytes = b""
 
     @property
     def source(self) -> bytes:
@@ -99,10 +128,12 @@ def _mount_table(process: str = "self") -> Iterator[_Mount]:
     separators.
     """
     for line in filter(None, Path("/proc", process, "mountinfo").read_bytes().split(b"\n")):
-        root, point, rest = line.split(b" ", 5)[3:]
-        if b"\\" in point:
-            point = _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), point)
-        yield _Mount(root, point, rest)
+        number, _, device, root, point, rest = line.split(b" ", 5)
+        yield _Mount(_unescaped(root), _unescaped(point), rest, number, device)
+
+
+def _unescaped(path: bytes) -> bytes:
+    return _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), path) if b"\\" in path else path
 
 
 def sync(directory: int) -> None:

@@ -16,14 +16,21 @@ from typing import Any, TypeVar
 import trio
 
 from orchestr8.api.storage.file_notes import ArchiveNotes
-from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, WAL_FEATURE, VolumeLayout
+from orchestr8.api.storage.host_directory import HostDirectory
+from orchestr8.api.storage.layout import (
+    HOST_DIRECTORY_FEATURE,
+    RESTIC_FEATURE,
+    TRASH_FEATURE,
+    WAL_FEATURE,
+    VolumeLayout,
+)
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.util.trees import disk_bytes, is_empty_directory
 from orchestr8.util.user_namespace import mapped_ids
-from orchestr8.worker.agent.host.volumes import archive, handover, image_files, kernel
+from orchestr8.worker.agent.host.volumes import archive, freezer, handover, image_files, kernel
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
     ArchiveReceiver,
@@ -37,10 +44,11 @@ from orchestr8.worker.agent.host.volumes.base import (
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in, is_disk
-from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
+from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks, copy_files
 from orchestr8.worker.agent.host.volumes.drbd import status as drbd_status
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.host.volumes.drbd.host import DrbdHost
+from orchestr8.worker.agent.host.volumes.host_directories import INCOMING, OUTGOING
 from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_access, mount_share
 from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
@@ -87,6 +95,7 @@ class LinuxVolumes:
 
     def prepare(self) -> None:
         self._directories.prepare()
+        freezer.thaw_recorded(self._directories.root)
         self._mounts.prepare()
         self._exports.prepare()
         self._fence_handler.upgrade()
@@ -156,6 +165,7 @@ class LinuxVolumes:
         disk = await trio.to_thread.run_sync(disk_features) if can_mount else frozenset()
         return (
             TRASH_FEATURE,
+            HOST_DIRECTORY_FEATURE,
             *([NFS_FEATURE] if can_mount else []),
             *([RESTIC_FEATURE, WAL_FEATURE] if installed_restic() else []),
             *sorted(disk),
@@ -163,9 +173,22 @@ class LinuxVolumes:
         )
 
     async def directories(self) -> frozenset[str]:
-        return await self._in_thread(self._directories.names)
+        names, lost = await self._in_thread(self._directories.names), set()
+        for name in await self._in_thread(lambda: list(filter(self._directories.is_hosted, names))):
+            with contextlib.suppress(VolumeFailed):  # silence does not prove that the data is gone
+                if await run_isolated(name, _RESPONSE_SECONDS, self._directories.hosted.is_lost, name):
+                    lost.add(name)
+        return names - lost
+
+    async def _check_host_directory(self, name: str) -> bool:
+        """Return whether the volume is a user's directory. That may be on a server that is down, where calls hang."""
+        if is_hosted := await self._in_thread(self._directories.is_hosted, name):
+            await run_isolated(name, _MOUNT_CALL_SECONDS, self._directories.hosted.is_lost, name)
+        return is_hosted
 
     async def ensure_directory(self, name: str, *, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
+        if layout.host_directory is not None:
+            await self._check_host_directory(name)
         return await self._in_thread(self._directories.ensure, name, make, layout)
 
     async def remove(self, origin: TrashOrigin) -> None:
@@ -173,10 +196,55 @@ class LinuxVolumes:
         await self._in_thread(self._directories.remove, origin)
 
     async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
-        await self._in_thread(self._directories.undelete, name, entry_id, replaced)
+        if replaced.layout.host_directory is None:
+            await self._in_thread(self._directories.undelete, name, entry_id, replaced)
+            return
+        # The entry is copied, because an interrupted restore discards what it has staged.
+        generation = await self._in_thread(self._directories.trash.generation, entry_id)
+        async with self.stage(name, replaced.layout) as staging:
+            await copy_files(generation, Path(staging.path))
+            await staging.publish(replaced)
+        await self.trash.purge(entry_id)
+
+    def stage(self, name: str, layout: VolumeLayout) -> AbstractAsyncContextManager[Staging]:
+        if layout.host_directory is not None:
+            return self._stage_in_place(name, layout.host_directory)
+        return self._stage_generation(name, layout)
 
     @asynccontextmanager
-    async def stage(self, name: str, layout: VolumeLayout) -> AsyncIterator[Staging]:
+    async def _stage_in_place(self, name: str, wanted: HostDirectory) -> AsyncIterator[Staging]:
+        """Pods can replace the staging directory with a symlink, so it is reached through a mount that follows none."""
+        hosted, mount_name = self._directories.hosted, secrets.token_hex(8)
+
+        async def publish(replaced: TrashOrigin) -> None:
+            if not await self._locked(name, hosted.set_aside, directory):
+                async with self._stage_generation(name, PLAIN_DIRECTORY) as copy:
+                    await copy_files(Path(target, OUTGOING), Path(copy.path))
+                    await self._locked(name, hosted.commit, Path(copy.path))
+            await self._locked(name, hosted.end_restore, replaced)
+
+        if not await self._in_thread(self._directories.is_hosted, name, VolumeLayout(host_directory=wanted)):
+            raise VolumeFailed(f"the data has left {wanted.path} in an unfinished move: run that `volume move` again")
+        with await self._locked(name, hosted.begin_restore, wanted) as directory:
+            try:
+                target, _ = await self._in_thread(self._exports.share_mount_point, mount_name, "directory")
+                await self._in_thread(kernel.bind, str(directory.path), target)
+                await self._in_thread(kernel.distrust, target)
+                yield _Staging(f"{target}/{INCOMING}", publish)
+            finally:
+                with trio.CancelScope(shield=True):
+                    await self._in_thread(self._unmount_export, mount_name)
+                    await self._locked(name, hosted.end_restore)
+
+    async def _locked(self, name: str, function: Callable[..., T], *arguments: Any) -> T:
+        def call() -> T:
+            with self._directories.lock(name):
+                return function(name, *arguments)
+
+        return await self._in_thread(call)
+
+    @asynccontextmanager
+    async def _stage_generation(self, name: str, layout: VolumeLayout) -> AsyncIterator[Staging]:
         directory = await self._in_thread(self._directories.new_files, name, layout)
         try:
             publish = functools.partial(self._in_thread, self._directories.publish, name, directory)
@@ -185,11 +253,16 @@ class LinuxVolumes:
             with trio.CancelScope(shield=True):  # a published directory has been renamed, so this does nothing
                 await self._in_thread(self._directories.discard, directory)
 
-    def frozen(self, name: str) -> AbstractAsyncContextManager[FrozenFiles]:
-        return self.disks.frozen(name)
+    @asynccontextmanager
+    async def frozen(self, name: str) -> AsyncIterator[FrozenFiles]:
+        await self._check_host_directory(name)
+        async with self.disks.frozen(name) as files:
+            yield files
 
     async def directory_bytes(self, name: str) -> int:
         try:
+            if await self._check_host_directory(name):
+                return await self._in_thread(self._directories.hosted.size_bytes, name)
             directory = await self._in_thread(self._directories.files, name)
         except VolumeFailed:
             return 0

@@ -148,7 +148,7 @@ def test_claim_falls_back_to_a_directory_and_says_why(obstacle, words):
     lab = Lab(worker("w2"), obstacle, deployed())
     assert (lab.claim().spec.storage_class_name, lab.claim().status.phase) == ("local", "Bound")
     assert not layout.layout_of(lab.volume()).fs_type
-    assert any(words in each and "live copies" in each for each in lab.messages)
+    assert any(words in each and "plain directory" in each for each in lab.messages)
 
 
 def test_new_claims_do_not_share_the_same_spare_space():

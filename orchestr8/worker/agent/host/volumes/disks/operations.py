@@ -111,6 +111,9 @@ class LinuxDisks:
                 generation = self._generation_with(volume_rpc.SnapshotReference(volume=volume, id=snapshot_id))
                 if generation is None:
                     raise VolumeFailed(f"snapshot {snapshot_id!r} of persistentvolume {volume!r} is not on this node")
+            elif self._directories.is_hosted(volume):
+                directory = self._directories.hosted.open(volume)
+                return FrozenFiles(path=str(directory.path)), directory.__exit__
             else:
                 files, generation = self._directories.files(volume), self._directories.generation(volume)
                 if not is_disk(generation) or VolumeDisk(generation).fs_type != BTRFS:

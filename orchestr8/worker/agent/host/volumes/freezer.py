@@ -1,0 +1,111 @@
+"""Pauses the containers that can write to a directory, so that a backup sees the files of one instant.
+
+The cgroup freezer is invisible to the processes, unlike SIGSTOP. A shell freezes and thaws them, so they continue in
+time even if the worker hangs or is killed. Sources: Linux, cgroup-v2.rst and cgroup-v1/freezer-subsystem.rst.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import subprocess
+from collections.abc import AsyncIterator, Iterable
+from pathlib import Path
+
+import trio
+
+from orchestr8.util.async_programs import open_program
+from orchestr8.util.atomic_files import replace_file
+from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.cgroups import ROOT, is_unified
+
+PAUSE_SECONDS_MAX = 30
+_RECORD = ".paused"  # in the directory of the volumes, in case the shell is killed together with the worker
+_FREEZE_SECONDS, _POLL_SECONDS = 5.0, 0.005
+_CONTAINER = re.compile(r"libpod-([0-9a-f]{64})")
+_SCRIPT = """
+trap '' HUP INT TERM PIPE
+seconds=$1 frozen=$2 thawed=$3
+shift 3
+for file; do echo "$frozen" >"$file"; done
+echo
+timeout --foreground --signal=KILL "$seconds" cat >/dev/null
+for file; do echo "$thawed" >"$file"; done
+"""
+_paused: set[str] = set()  # container IDs; a node runs one backup at a time
+
+
+def find_writers(directory: str) -> list[Path]:
+    """Return the freezer files of the containers that have the directory, or a part of it, mounted writable."""
+    location, found = kernel.location_of(directory), set[Path]()
+    for process in (each for each in Path("/proc").iterdir() if each.name.isdecimal()):
+        with contextlib.suppress(OSError):  # the process has exited
+            file = _freezer_of(process)
+            if file is not None and file not in found and kernel.can_write_below(location, process.name):
+                found.add(file)
+    return sorted(found)
+
+
+@contextlib.asynccontextmanager
+async def paused(files: list[Path], volumes_root: Path, seconds: int = PAUSE_SECONDS_MAX) -> AsyncIterator[None]:
+    """Pause the containers until the block ends, or for ``seconds``. Raises OSError.
+
+    A container may fail to freeze, or start meanwhile, so the caller must check that the files did not change.
+    """
+    record = "\n".join(map(str, files)).encode()
+    await trio.to_thread.run_sync(lambda: replace_file(volumes_root / _RECORD, record, is_durable=False))
+    command = ["/bin/sh", "-c", _SCRIPT, "sh", str(seconds), *_states(), *map(str, files)]
+    _paused.update(match[1] for file in files if (match := _CONTAINER.match(file.parent.name)))
+    try:
+        async with open_program(command, seconds=math.inf, kill_group=True, stdin=subprocess.PIPE) as shell:
+            await shell.receive()
+            with trio.move_on_after(_FREEZE_SECONDS):
+                while any(map(_is_freezing, files)):  # noqa: ASYNC110  (cgroup v1 offers no event)
+                    await trio.sleep(_POLL_SECONDS)
+            yield
+    finally:
+        thaw_recorded(volumes_root)  # not in a thread, which may have to wait for its turn
+        _paused.clear()
+
+
+def is_paused(container_id: str) -> bool:
+    return container_id in _paused
+
+
+def thaw_recorded(volumes_root: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        _thaw(map(Path, (volumes_root / _RECORD).read_text().splitlines()))
+        (volumes_root / _RECORD).unlink()
+
+
+def _thaw(files: Iterable[Path]) -> None:
+    for file in files:
+        with contextlib.suppress(OSError):  # the container has exited
+            file.write_text(_states()[1])
+
+
+def _states() -> tuple[str, str]:
+    return ("1", "0") if is_unified() else ("FROZEN", "THAWED")
+
+
+def _is_freezing(file: Path) -> bool:
+    with contextlib.suppress(OSError):
+        if is_unified():
+            return "frozen 0" in file.with_name("cgroup.events").read_text()
+        return file.read_text().strip() == "FREEZING"
+    return False
+
+
+def _freezer_of(process: Path) -> Path | None:
+    """A container may name the groups below its own as it likes, so only the first match counts."""
+    controller, base, name = (
+        ("", ROOT, "cgroup.freeze") if is_unified() else ("freezer", ROOT / "freezer", "freezer.state")
+    )
+    for line in (process / "cgroup").read_text(errors="replace").splitlines():
+        controllers, _, path = line.partition(":")[2].partition(":")
+        if controller in controllers.split(","):
+            parts = path.split("/")
+            end = next((index for index, part in enumerate(parts) if _CONTAINER.match(part)), None)
+            return None if end is None else base.joinpath(*parts[: end + 1], name)
+    return None
