@@ -22,6 +22,7 @@ import trio
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
+from orchestr8.backup.restic.consistency import Guard, at_one_instant
 from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention, TrialReport, WalBase
 from orchestr8.backup.restic.output import (
     RepositoryFileMissing,
@@ -110,24 +111,31 @@ class Restic:
         is_manual: bool = False,
         is_trusted: bool = False,
         base: WalBase | None = None,
+        pause: Guard | None = None,
         on_progress: OnProgress = _ignore_progress,
     ) -> BackupRecord:
         """Back up the contents of a directory, creating the repository if necessary.
 
-        restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``.
+        restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``. With
+        ``pause``, which stops the directory's writers, the backup is a live copy only if nothing better is possible.
         """
-        flags = [tag for tag, is_set in ((tags.LIVE_COPY, is_live_copy), (tags.MANUAL, is_manual)) if is_set]
+        flags = [tags.MANUAL] if is_manual else []
         flags += [f"{tags.BASE}={base.run}:{base.position}"] if base else []
         with _os_failures():
             async with contextlib.nullcontext(directory) if is_trusted else open_confined_view(directory) as files:
 
-                async def attempt() -> BackupRecord:
+                async def attempt(guard: Guard | None) -> BackupRecord:
                     earlier = complete_backups(await self.list_snapshots())
+                    labels = [tags.LIVE_COPY, *flags] if is_live_copy and guard is None else flags
                     return await save_backup(
-                        self._invocation, earlier, directory, files, volume_uid, flags, on_progress
+                        self._invocation, earlier, directory, files, volume_uid, labels, on_progress, guard
                     )
 
-                return await self._creating_repository(attempt)
+                async def save(guard: Guard | None) -> BackupRecord:
+                    return await self._creating_repository(functools.partial(attempt, guard))
+
+                consistent = await at_one_instant(str(directory), save, pause) if pause else None
+                return consistent or await save(None)
 
     async def save_snapshot(self, directory: Path, time: dt.datetime, label: str) -> str:
         """Save our own files in one run of restic, without a receipt, and return the snapshot's ID."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 import os
 import secrets
@@ -14,6 +15,7 @@ import trio
 
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
+from orchestr8.backup.restic.consistency import Guard
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.backup.restic.output import (
     ResticFailed,
@@ -40,6 +42,7 @@ async def save_backup(
     volume_uid: str,
     flags: Sequence[str],
     on_progress: OnProgress,
+    guard: Guard | None = None,
 ) -> BackupRecord:
     """Make one attempt. ``source`` is where restic reads ``directory``, and ``earlier`` are the complete backups."""
     now = dt.datetime.now(dt.UTC)
@@ -55,6 +58,7 @@ async def save_backup(
     )
     labels += _survey_labels(survey)
     if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
+        guard = None
         source, labels = Path(invocation.environment["TMPDIR"], tags.EMPTY), [*labels, tags.EMPTY]
         source.mkdir(exist_ok=True)
         (source / ".orchestr8-empty-volume").touch()
@@ -78,8 +82,10 @@ async def save_backup(
         nonlocal changed
         # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
         arguments = [*backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
+        may_change = is_live_copy or guard is not None
         with stalled:
-            await run_restic(invocation, arguments, on_line=on_line, directory=source, is_live_copy=is_live_copy)
+            async with guard() if guard else contextlib.nullcontext():
+                await run_restic(invocation, arguments, on_line=on_line, directory=source, is_live_copy=may_change)
         if stalled.cancelled_caught:
             raise ResticFailed(
                 f"restic backup made no progress for {STALLED_SECONDS / 60:g} minutes: check that the volume's "

@@ -39,9 +39,9 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
     Without a target (see `orchestr8 backup target`), the default is the file CLAIM.tar. The claim's backup command
     runs only before a backup to the target.
 
-    Pods can keep running. A live copy reads their files one at a time, so a database in it may be inconsistent: stop
-    the pods, have the application write a dump, or use the storage class disk, which is read from a snapshot. The
-    command names the files that changed meanwhile.
+    Pods can keep running. A backup to the target has the files of one instant: without snapshots, the pods are paused
+    briefly for that. On NFS and CSI volumes, and in a file of a volume without snapshots, it is a live copy, in which
+    a database may be inconsistent. The command then names the files that changed meanwhile.
     """
     if where is not None or not _has_target(cluster):
         _save_to_file(cluster, claim, where or Path(f"{claim}.tar"))

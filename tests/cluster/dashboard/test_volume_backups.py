@@ -85,7 +85,7 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
             )
             tab.go("storage?namespace=ledger")
             expect(row(tab, "Backups", "ledger/books")).to_contain_text(
-                re.compile("localUp to date.*live copy.*Restore"), timeout=90_000
+                re.compile("localUp to date.*snapshot.*Restore"), timeout=90_000
             )
             expect(row(tab, "Trash", "ledger/drafts")).to_contain_text(
                 re.compile("deleted.*orchestr8 revert pvc/drafts -n ledger"), timeout=90_000

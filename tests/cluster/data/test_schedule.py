@@ -158,7 +158,7 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     assert "BackupPruneFailed" not in space.events("data")
     wait_for_a_long_enough_hour()
     backups.wait_until_finished(backups.make_scheduled())
-    assert backups.volume("backup", "data").endswith("(live copy)\n")
+    assert backups.volume("backup", "data").endswith("(snapshot)\n")
     scheduled, _, manual = backups.volume("list-backups", "data").splitlines()[1:]
     assert (scheduled.split()[0], scheduled.split()[-2:]) == (done["last"]["id"], ["scheduled", "current"])
     assert manual.split()[-2:] == ["manual", "current"]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import json
 import shlex
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -19,6 +21,7 @@ from tests.support.backup.servers import Sshd
 from tests.support.problems.advice import fixes
 
 pytestmark = pytest.mark.slow
+_WRITER = 'while :; do echo $((n += 1)) 1<>"$0/counter"; touch -c "$0/app.db"; sleep 0.1; done'
 
 
 @fixes("VolumeNodeDown", "VolumeDataMissing", "VolumeWritesSuperseded")
@@ -44,7 +47,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
         cli("backup", "target", "set", sshd.address, "--secret=keys")
         try:
             cli("volume", "backup", "data")
-            assert "old (live copy, " in cli("why", "pvc/data")
+            assert "old (snapshot, " in cli("why", "pvc/data")
             simulated = cluster.cli("whatif", "lose", dead, check=False)
             assert f"Claim reports/data keeps its data on node {dead} and has a backup that is" in simulated
 
@@ -106,14 +109,15 @@ def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, 
                 "a file changes", lambda: cli("volume", "backup", "data"), holds=lambda it: words in it, seconds=180
             )
 
-        script = "trap exit TERM; while :; do echo $((n += 1)) 1<>/data/counter; touch -c /data/app.db; sleep 0.1; done"
-        main = container(script, volumeMounts=[mount("data", "/data")])
+        main = container(volumeMounts=[mount("data", "/data")])
         database = stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
         here.create(secret("keys", **sshd.credentials), claim("data"), database)
         runs(here, "db-0")
         volume = volume_of(here, "data")
         node, files = cluster.lab[node_of(volume)], volume["spec"]["local"]["path"]
         cli("backup", "target", "set", sshd.address, "--secret=keys")
+        # A backup would pause a pod, so the writer is a program of the host.
+        writer = node.popen(["sh", "-c", _WRITER, files], stderr=subprocess.DEVNULL)
         try:
             remedy = "orchestr8 volume move data -n changing --class disk --stop-pods"
             assert remedy in back_up_until("counter (rewritten) changed during the copy")
@@ -138,10 +142,13 @@ def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, 
             assert "note: left out " in restored and "b (hard link to a special file" in restored
             runs(here, "db-0")
 
+            writer.send_signal(signal.SIGKILL)
             inside(cluster, here, "db-0", "rm -f /data/app.db /data/a /data/b")
             cluster.cli(*shlex.split(remedy)[1:], timeout_seconds=180)
             runs(here, "db-0")
             assert cli("volume", "backup", "data").endswith("(snapshot)")
             until("the problems are gone", problems, holds=lambda it: not it, seconds=180)
         finally:
+            writer.kill()
+            writer.wait()
             cluster.cli("backup", "target", "remove")

@@ -20,7 +20,13 @@ import trio
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
-from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
+from orchestr8.api.storage.layout import (
+    BTRFS_FEATURE,
+    DISK_FEATURE,
+    HOST_DIRECTORY_FEATURE,
+    RESTIC_FEATURE,
+    TRASH_FEATURE,
+)
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
@@ -124,7 +130,7 @@ class _Volumes(FakeVolumes):
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
-        return TRASH_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
+        return TRASH_FEATURE, HOST_DIRECTORY_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
 
     async def read_image_file(self, image_root: str, path: str) -> str:
         await trio.lowlevel.checkpoint()
@@ -148,7 +154,7 @@ class _Restic:
     def __init__(self, backups: list[tuple[BackupRecord, bytes]], volumes: _Volumes, clock: Clock) -> None:
         self._backups, self._volumes, self._clock = backups, volumes, clock
 
-    async def back_up(self, directory: Path, *, on_progress: object, **fields: Any) -> BackupRecord:
+    async def back_up(self, directory: Path, *, on_progress: object, pause: object, **fields: Any) -> BackupRecord:
         data = self._volumes.data[directory.name]
         await trio.sleep(self._volumes.copy_seconds)
         record = BackupRecord(id=f"{len(self._backups):08x}", at=self._clock.now(), size_bytes=len(data), **fields)

@@ -24,6 +24,7 @@ from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
 from orchestr8.util.wakeup import cancel_after_running
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
+from orchestr8.worker.agent.host.volumes.freezer import is_paused
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
 from orchestr8.worker.runtime.base import ExecSession, ExecSpec, Runtime, RuntimeUnavailable
@@ -42,6 +43,10 @@ _DURATION_BOUNDS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5,
 
 class ProbeErrored(ProbeFailed):
     """Raised when a probe could not be run, so that the container's health is unknown."""
+
+
+class _ProbeSkipped(ProbeFailed):
+    """Raised while a backup has paused the container, which could not answer."""
 
 
 class ProbeTotals:
@@ -93,11 +98,16 @@ class ContainerProbes:
                 nursery.start_soon(self._probe, scope, container, state)
 
     async def _probe(self, scope: trio.CancelScope, container: Container, state: ProbeState) -> None:
+        async def attempt(probe: Probe) -> None:
+            if is_paused(state.container_id):
+                raise _ProbeSkipped("the container is paused")
+            await self._run(probe, container, state.container_id)
+
         with scope:
             await run_probes(
                 container,
                 state,
-                lambda probe: self._run(probe, container, state.container_id),
+                attempt,
                 lambda changed: self._report(container, changed),
                 lambda kind, message: self._record_failure(container, message),
                 self.totals[container.name],
@@ -244,6 +254,8 @@ async def _probe_once(
     try:
         # An exec probe enforces its own timeout, which must exclude the runtime's delays.
         await (attempt(probe) if probe.exec is not None else _attempt_with_timeout(probe, attempt))
+    except _ProbeSkipped:
+        return counts, ""
     except ProbeErrored as error:
         totals.record("unknown", trio.current_time() - started_at)
         if not counts.errored:

@@ -7,6 +7,7 @@ their own, because somebody is waiting for them.
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
@@ -39,6 +40,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.rpc.methods import Received, ReplyStream, Sent, TypedStream
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.trees import remove_tree
+from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.operations import copy_files
 from orchestr8.worker.agent.plugins.manager import PluginManager
@@ -85,12 +87,15 @@ class VolumeBackupService:
             async with self._turn(self._background, request.repository) as restic:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
                 async with self._files_to_back_up(request) as files:
+                    # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
+                    may_pause = not (files.is_snapshot or request.export or request.mounted_by)
                     backup = await restic.back_up(
                         Path(files.path),
                         volume_uid=request.volume_uid,
                         is_live_copy=not files.is_snapshot,
                         is_manual=request.is_manual,
                         base=await read_base(Path(files.path)) if files.is_snapshot else None,
+                        pause=functools.partial(self._pause_writers, files.path) if may_pause else None,
                         on_progress=on_progress,
                     )
                 # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
@@ -98,6 +103,12 @@ class VolumeBackupService:
                 return backup
 
         await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
+
+    @contextlib.asynccontextmanager
+    async def _pause_writers(self, path: str) -> AsyncIterator[None]:
+        writers = await trio.to_thread.run_sync(freezer.find_writers, path)
+        async with freezer.paused(writers, Path(self._volumes.root)):
+            yield
 
     @contextlib.asynccontextmanager
     async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:

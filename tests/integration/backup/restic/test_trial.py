@@ -8,11 +8,13 @@ import stat
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
+from orchestr8.backup.restic import runner
 from orchestr8.backup.restic.address import parse_address
 from orchestr8.backup.restic.messages import BackupRecord, Repository
 from orchestr8.backup.restic.output import ResticFailed
@@ -40,6 +42,7 @@ async def back_up_during_commit(node: BackupNode, path: Path) -> BackupRecord:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(VolumeSurvey, "changed_files", commit_first)
+        patch.setattr(runner, "at_one_instant", AsyncMock(return_value=None))  # as if the writer could not be paused
         return await node.back_up()
 
 
