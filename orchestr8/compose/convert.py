@@ -5,21 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from orchestr8.api.storage.volume import SELECTED_NODE
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.compose import container, keys, shapes, workloads
+from orchestr8.compose.bind_sources import BindSources
+from orchestr8.compose.binds import BindTarget, chooses_nodes, plan_binds
 from orchestr8.compose.cluster_inputs import ClusterInputs, completed_workload, with_image_volumes
 from orchestr8.compose.file_versions import with_versioned_names
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, DigestKey, inputs_digest, key_secrets
 from orchestr8.compose.networking import Networking
-from orchestr8.compose.objects import Notes, Object, filled, label_value, labels
+from orchestr8.compose.objects import BIND_NODE, Notes, Object, filled, label_value, labels
 from orchestr8.compose.pods import PodGroup, pod_groups
 from orchestr8.compose.project import Project
-from orchestr8.compose.storage import BindSources, Storage, claim_name, external_name
+from orchestr8.compose.storage import Storage, claim_name, external_name
 from orchestr8.compose.templates import pod_template
 from orchestr8.manifests.manifest_text import ManifestError
 
-BIND_NODE = "compose.orchestr8.io/bind-node"  # on a workload with bind mounts: their node, or NO_NODE
-NO_NODE = "none"
+NO_NODE = "none"  # in BIND_NODE
 _VOLUME_GROUP = "compose.orchestr8.io/volume-group"
 
 
@@ -38,7 +40,8 @@ class ConvertedProject:
     """The objects of a project, without a namespace.
 
     ``services`` has the objects of each pod's services under the name of its owner, with the workload last.
-    ``bare_workloads`` lack what cluster_inputs.py adds, like the workloads that earlier releases created.
+    ``bare_workloads`` lack what cluster_inputs.py adds, and the claims of directories on a node, like the workloads
+    that earlier releases created.
     ``keys`` has the Secret with the key of inputs_digest.py, if one is needed.
     """
 
@@ -73,9 +76,11 @@ def convert(project: Project, sources: BindSources, state: ClusterInputs | None 
     )
     _report_unsupported(project, notes)
     pods = pod_groups(project, notes)
-    storages, bare = _convert_pods(project, pods, sources, state.digest_key, notes)
+    binds = plan_binds(project, sources, notes)
+    plain = {source: each.without_host_claim() for source, each in binds.items()}
+    storages, bare = _convert_pods(project, pods, sources, plain, state.digest_key, Notes(refusals=notes.refusals))
     storages, services = _convert_pods(
-        with_image_volumes(project, storages, state), pods, sources, state.digest_key, notes
+        with_image_volumes(project, storages, state), pods, sources, binds, state.digest_key, notes
     )
     for owner, objects in services.items():
         objects[-1] = completed_workload(project, pods[owner], objects[-1], bare[owner][-1], state)
@@ -91,14 +96,20 @@ def convert(project: Project, sources: BindSources, state: ClusterInputs | None 
 
 
 def _convert_pods(
-    project: Project, pods: Mapping[str, PodGroup], sources: BindSources, key: DigestKey | None, notes: Notes
+    project: Project,
+    pods: Mapping[str, PodGroup],
+    sources: BindSources,
+    binds: Mapping[str, BindTarget],
+    key: DigestKey | None,
+    notes: Notes,
 ) -> tuple[dict[str, Storage], dict[str, list[Object]]]:
     """Return the mounts of each service and the objects of each pod. Raises ManifestError."""
     storages = {
-        name: Storage(project, name, sources, notes.below(f"services.{name}"), shares_pod=name not in pods)
+        name: Storage(project, name, sources, binds, notes.below(f"services.{name}"), shares_pod=name not in pods)
         for name in project.services
     }
     groups = _volume_groups(storages, pods.values())
+    _keep_claims_with_directories(storages, groups)
     services: dict[str, list[Object]] = {}
     templates: dict[str, Object] = {}
     for owner, pod in pods.items():
@@ -147,6 +158,15 @@ def _volume_groups(storages: Mapping[str, Storage], pods: Iterable[PodGroup]) ->
     return groups
 
 
+def _keep_claims_with_directories(storages: Mapping[str, Storage], groups: Mapping[str, set[str]]) -> None:
+    """Otherwise a pod without the directory could take a shared claim to another node."""
+    for name, storage in storages.items():
+        nodes = (claim.node for other in sorted(groups[name]) for claim in storages[other].host_claims)
+        if node := next(filter(None, nodes), ""):
+            for claim in storage.claims.values():
+                claim["metadata"]["annotations"].setdefault(SELECTED_NODE, node)
+
+
 def _pod_objects(
     project: Project,
     pod: PodGroup,
@@ -164,9 +184,9 @@ def _pod_objects(
     claims = {claim for each in group for claim in storages[each].claim_names}
     needs_affinity = len(group) > len(pod.members) and len(claims) > 1
     together = {_VOLUME_GROUP: label_value(f"{project.name}.{min(group)}")} if needs_affinity else {}
-    is_bound = any(storages[each].host_paths and not _chooses_nodes(project.services[each]) for each in group)
+    is_bound = any(storages[each].host_paths and not chooses_nodes(project.services[each]) for each in group)
     for name in pod.members:
-        if storages[name].host_paths and not node and not _chooses_nodes(project.services[name]):
+        if storages[name].host_paths and not node and not chooses_nodes(project.services[name]):
             where = "is mounted from whichever node runs the pod: choose one with --bind-node"
             notes.warn(f"services.{name}.volumes", f"{', '.join(storages[name].host_paths)} {where}")
     owner_labels = labels(project.name, pod.owner)
@@ -193,12 +213,6 @@ def _pod_objects(
         workload["metadata"]["annotations"][BIND_NODE] = node or NO_NODE
     workload["metadata"] = filled(**workload["metadata"])
     return [*files, *(each for networking in networkings.values() for each in networking.objects), workload]
-
-
-def _chooses_nodes(service: Object) -> bool:
-    deploy = service.get("deploy", {})
-    constraints = deploy.get("placement", {}).get("constraints", ())
-    return deploy.get("mode") == "global" or any("node.role" not in each for each in constraints)
 
 
 def _check_distinct(objects: Mapping[str, list[Object]], notes: Notes) -> None:

@@ -26,6 +26,7 @@ from orchestr8.util import text_files
 Model = dict[str, Any]
 VARIABLES = "x-variables"  # on a service, secret or config: the variables of the project that defines it
 IS_RELATIVE = "x-is-relative"  # on a bind mount: the source was relative to the project or the home directory
+HOME_PATH = "x-home-path"  # on a bind mount: the source as it was written, if that starts with ~
 STANDARD_INPUT = Path("-")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
 _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
@@ -260,6 +261,8 @@ def _make_absolute(model: Model, scope: Scope) -> None:
         for mount in service.get("volumes", ()):
             if mount["type"] == "bind" and mount.get("source"):
                 mount[IS_RELATIVE] = not mount["source"].startswith("/")
+                if mount["source"].startswith("~"):
+                    mount[HOME_PATH] = os.path.normpath(mount["source"])
                 mount["source"] = str(scope.path(mount["source"]))
     for definition in (*model.get("secrets", {}).values(), *model.get("configs", {}).values()):
         if "file" in definition:

@@ -21,6 +21,7 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import bundle
 from orchestr8.compose import frontend as frontends
+from orchestr8.compose.bind_sources import BindNodes, RecordedBinds
 from orchestr8.compose.builds import built_services, running_builds, use_images
 from orchestr8.compose.cluster_inputs import ClusterInputs, recreation_times
 from orchestr8.compose.container import is_pulled_at_up, probes
@@ -33,7 +34,7 @@ from orchestr8.compose.from_docker.traefik_setup import read_setup
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.live import recorded_state, service_of
 from orchestr8.compose.objects import Notes, Object, ingress_name, label_value, object_name
-from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
+from orchestr8.compose.pasted import load_pasted, pasted_sources
 from orchestr8.compose.pods import pod_groups
 from orchestr8.compose.project import Project
 from orchestr8.compose.settings_objects import use_databases, use_release_command
@@ -60,6 +61,7 @@ class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
     is_copy: bool
     image_volumes: dict[str, list[str]] = {}
     outdated: frozenset[str] = frozenset()
+    bind_nodes: BindNodes = BindNodes()
 
 
 class ProjectConversion(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,12 +98,15 @@ class _Converter:
         self._request, self._source, self._options = request, request.release.project, request.release.application
         source = self._source
         self._up = source.up or UpOptions()
-        self._written, self._sources = (
-            bundle.unpack(source.bundle)
-            if source.bundle
-            else (load_pasted(source.name, source.text, source.variables), NO_BIND_SOURCES)
+        if source.bundle:
+            written, sources = bundle.unpack(source.bundle)
+        else:
+            written = load_pasted(source.name, source.text, source.variables)
+            sources = pasted_sources(written)
+        self._written = replace(written, name=source.name)
+        self._sources = replace(
+            sources, is_deploy=source.up is None, recorded=RecordedBinds.of(request.live), nodes=request.bind_nodes
         )
-        self._written = replace(self._written, name=source.name)
         self._workloads = [each for each in request.live if each["kind"] in WORKLOAD_KINDS]
         name = ingress_name(source.name)
         own = (each for each in request.live if each["metadata"]["name"] == name and not service_of(each))

@@ -63,6 +63,7 @@ _MOUNT: Shape = {
     "source": text,
     "target": Required(values.container_path),
     "read_only": flag,
+    "x-backup": flag,
     "consistency": _ignored("a mount is always consistent", "consistent", "cached", "delegated"),
     "bind": {
         "propagation": text,

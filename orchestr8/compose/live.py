@@ -94,11 +94,13 @@ def _recorded_volumes(workload: Object) -> dict[str, list[str]]:
         return {}
 
 
-def claims_apart(workloads: Sequence[Object], nodes: Mapping[str, str]) -> list[tuple[str, str]]:
+def claims_apart(
+    workloads: Sequence[Object], nodes: Mapping[str, str], directories: Mapping[str, str] = {}
+) -> list[tuple[str, str]]:
     """Return the claims that must move before the workloads can run, each with its destination.
 
     ``nodes`` has the node of each bound claim, or "" if every node can mount it. Workloads that share any other claim
-    need the same node.
+    need the same node. ``directories`` has the node of each claim that is a directory there, which others follow.
     """
     groups: list[tuple[set[str], set[str]]] = []
     for workload in workloads:
@@ -111,6 +113,7 @@ def claims_apart(workloads: Sequence[Object], nodes: Mapping[str, str]) -> list[
     moves = []
     for claims, required in groups:
         placed = [(name, nodes[name]) for name in sorted(claims) if nodes.get(name)]
-        destination = min(required, default=placed[0][1] if placed else "")
+        preferred = [directories[name] for name in sorted(claims) if directories.get(name)]
+        destination = min(required or preferred[:1], default=placed[0][1] if placed else "")
         moves += [(name, destination) for name, node in placed if node != destination]
     return moves

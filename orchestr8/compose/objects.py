@@ -15,6 +15,8 @@ PROJECT_LABEL = "compose.orchestr8.io/project"
 SERVICE_LABEL = "compose.orchestr8.io/service"
 SHARED_BY = "compose.orchestr8.io/services"  # on a pod with several services: their names, in container order
 SPEC_DIGEST = "compose.orchestr8.io/spec-digest"  # on a Job, which is immutable and must be re-created
+BIND_NODE = "compose.orchestr8.io/bind-node"  # on a workload with bind mounts: their node, or "none"
+BIND_SOURCE = "compose.orchestr8.io/bind-source"  # on the claim of a bind mount: its source, such as ./data
 API_VERSIONS = {
     **dict.fromkeys(("Namespace", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service"), "v1"),
     "NetworkPolicy": "networking.k8s.io/v1",

@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
-from orchestr8.compose.files import Options, ProjectFiles, shown
+from orchestr8.compose.bind_sources import BindSources, PathKind, bind_mounts
+from orchestr8.compose.files import IS_RELATIVE, Options, ProjectFiles, shown
 from orchestr8.compose.project import Project, load_files
-from orchestr8.compose.storage import BindSources
 from orchestr8.manifests.manifest_text import ManifestError
 from orchestr8.util import text_files
 
@@ -44,6 +44,12 @@ def _refuse_file(path: str) -> NoReturn:
 NO_BIND_SOURCES = BindSources("", _refuse_file)
 
 
+def pasted_sources(project: Project) -> BindSources:
+    """A pasted project has no other files, so each of its relative paths is missing."""
+    kinds: dict[str, PathKind] = {mount["source"]: "empty" for _, mount in bind_mounts(project)}
+    return replace(NO_BIND_SOURCES, kinds=kinds, is_deploy=True)
+
+
 def load_pasted(name: str, text: str, variables: str) -> Project:
     """Return the project. ``variables`` is the content of its ``.env`` file. Raises ManifestError."""
     project = load_files(_PastedFiles(name, text, variables))
@@ -53,12 +59,12 @@ def load_pasted(name: str, text: str, variables: str) -> Project:
             problem = f"a pasted project has no files to build: set `image`, {_USE_COMMAND}"
             raise ManifestError(_FILE, f"services.{key}.build: {problem}")
         for mount in service.get("volumes", ()):
-            if mount["type"] == "bind" and mount.get("source") not in _TIME_ZONE_FILES:
-                problem = f"a pasted project cannot use bind mounts: give {mount['target']} a named volume"
+            if mount["type"] == "bind" and not mount.get(IS_RELATIVE) and mount.get("source") not in _TIME_ZONE_FILES:
+                problem = f"a pasted project cannot use a node's paths: give {mount['target']} a named volume"
                 raise ManifestError(_FILE, f"services.{key}.volumes: {problem}, {_USE_COMMAND}")
         services[key] = {field: value for field, value in service.items() if field != "build"}
     for key, volume in project.volumes.items():
         if "bind" in (each.partition("=")[0] for each in volume.get("driver_opts", {}).get("o", "").split(",")):
-            problem = f"a pasted project cannot use bind mounts: remove the options, {_USE_COMMAND}"
+            problem = f"a pasted project cannot use a node's paths: remove the options, {_USE_COMMAND}"
             raise ManifestError(_FILE, f"volumes.{key}.driver_opts: {problem}")
     return replace(project, services=services)

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.applications.clone import host_access
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.convert import convert
 from orchestr8.compose.frontend import uses_proxy_port
 from orchestr8.compose.project import Project
-from orchestr8.compose.storage import BindSources
 from orchestr8.manifests.manifest_text import ManifestError
 
 # Labels become annotations, which can turn off AppArmor or pass for the cluster's own records.

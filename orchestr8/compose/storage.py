@@ -5,16 +5,18 @@ from __future__ import annotations
 import base64
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
-from pathlib import PurePosixPath
+from collections.abc import Iterator, Mapping
 
 from orchestr8.api.machinery import quantity
+from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.compose import keys, values
+from orchestr8.compose.bind_sources import BindClaim, bound_device
+from orchestr8.compose.bind_sources import BindSources as BindSources
+from orchestr8.compose.binds import BACKUP_KEY, BindTarget
 from orchestr8.compose.coolify.generated import USED_VALUES
-from orchestr8.compose.files import IS_RELATIVE, VARIABLES
+from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name, repository_of
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
@@ -25,18 +27,6 @@ _ON_EVERY_HOST = ("/etc/localtime", "/etc/timezone")
 _DEVICES_ON_EVERY_HOST = ("/dev/net/tun", "/dev/fuse", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 _NO_NODE = "run this command on the node that has the path, or specify that node with --bind-node"
-
-
-@dataclass(frozen=True, slots=True)
-class BindSources:
-    """Where the sources of bind mounts are: on ``node``, or on the local machine if ``node`` is "".
-
-    ``read`` loads local files to be copied, including secrets and configs. It raises ValueError if they cannot be
-    copied.
-    """
-
-    node: str
-    read: Callable[[str], Mapping[str, LocalFile]]
 
 
 def claim_name(project: Project, volume: str) -> str:
@@ -52,13 +42,22 @@ class Storage:
     """The mounts of one service, and the objects that they require.
 
     ``claims`` outlive the service. ``files`` are its Secrets and ConfigMaps. ``host_paths`` are the paths that do not
-    exist on every node. ``filled_from_image`` are the volumes that are initialised from the image's content at the
-    mount path. ``devices`` holds the permissions of the mounts that are devices. With ``shares_pod``, the volume names
-    differ from those of the pod's other services.
+    exist on every node, and ``host_claims`` the claims that have such a path. ``filled_from_image`` are the volumes
+    that are initialised from the image's content at the mount path. ``devices`` holds the permissions of the mounts
+    that are devices. With ``shares_pod``, the volume names differ from those of the pod's other services.
     """
 
-    def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes, *, shares_pod: bool) -> None:
-        self._project, self._name, self._sources, self._notes = project, name, sources, notes
+    def __init__(
+        self,
+        project: Project,
+        name: str,
+        sources: BindSources,
+        binds: Mapping[str, BindTarget],
+        notes: Notes,
+        *,
+        shares_pod: bool,
+    ) -> None:
+        self._project, self._name, self._sources, self._binds, self._notes = project, name, sources, binds, notes
         self._service = project.services[name]
         self._prefix = (name,) if shares_pod else ()
         self.devices: dict[str, str] = {}
@@ -67,6 +66,8 @@ class Storage:
         self.claims: dict[str, Object] = {}  # by the Compose key that requires each claim
         self.files: list[Object] = []
         self.host_paths: list[str] = []
+        self.host_claims: list[BindClaim] = []
+        self._inner: dict[str, tuple[BindTarget, bool | None]] = {}
         self.filled_from_image: list[str] = []
         self.has_binds = False
         for owner, mount in self._declared_mounts(name):
@@ -76,6 +77,9 @@ class Storage:
         for section, directory in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
             for granted in self._service.get(section, ()):
                 self._mount_secret_or_config(section, granted, keys.target_of(granted, directory))
+        for target, (bind, read_only) in self._inner.items():
+            if target not in self._mounts:
+                self._mount_bound(target, bind, read_only)
         self.env_from = self._env_from()
 
     @property
@@ -109,7 +113,14 @@ class Storage:
 
     def _mount_volume(self, owner: str, mount: Object) -> None:
         kind, target, source = mount["type"], mount["target"], mount.get("source")
-        if kind == "volume":
+        device = bound_device(self._project.volumes[source]) if kind == "volume" and source else ""
+        if BACKUP_KEY in mount and kind != "bind" and not device:
+            self._notes.ignore("volumes", f"{BACKUP_KEY}: only a bind mount has this key; annotate the claim instead")
+        if device:
+            self._check_driver_options(str(source), {"bind"})
+            sub_path = mount.get("volume", {}).get("subpath", "")
+            self._mount_bound(target, self._binds[device], mount.get("read_only") or None, sub_path)
+        elif kind == "volume":
             volume = self._named_volume(source) if source else self._anonymous_volume(owner, mount)
             sub_path = mount.get("volume", {}).get("subpath")
             self._add(target, volume, readOnly=mount.get("read_only") or None, subPath=sub_path)
@@ -148,17 +159,15 @@ class Storage:
         return {"persistentVolumeClaim": {"claimName": claim}}
 
     def _claim(self, key: str, name: str, own_labels: dict[str, str]) -> None:
-        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
+        spec: Object = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
         self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
         generated = ",".join(self._project.template.secrets) if self._project.template else ""
         self.claims[key]["metadata"]["annotations"] = filled(**{PREFER_SNAPSHOTS: "true", USED_VALUES: generated})
 
     def _volume_from_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
-        mount_options = values.pairs([each for each in options.get("o", "").split(",") if each])
+        mount_options = _mount_options(options)
         kind, device, notes = options.get("type"), options.get("device", ""), self._notes.below(f"volumes.{name}")
-        if "bind" in mount_options and device:
-            source, known = self._host_path(device), {"bind"}
-        elif kind in ("nfs", "nfs4") and (server := mount_options.get("addr") or device.rpartition(":")[0]):
+        if kind in ("nfs", "nfs4") and (server := mount_options.get("addr") or device.rpartition(":")[0]):
             share = filled(server=server, path=device.rpartition(":")[2], readOnly="ro" in mount_options or None)
             source, known = {"nfs": share}, {"addr", "ro"}
         elif kind == "tmpfs":
@@ -170,15 +179,20 @@ class Storage:
                 "only nfs, tmpfs and o=bind can be mounted: create a PersistentVolumeClaim and set `external: true`",
             )
             return {"emptyDir": {}}
-        if others := [each for each in mount_options if each not in (*known, "rw")]:
-            notes.ignore("driver_opts.o", f"{', '.join(others)}: mounts use the default options")
+        self._check_driver_options(name, known)
         return source
 
-    def _host_path(self, path: str) -> Object:
+    def _check_driver_options(self, name: str, known: set[str]) -> None:
+        written = _mount_options(self._project.volumes[name]["driver_opts"])
+        if others := [each for each in written if each not in (*known, "rw")]:
+            why = f"{', '.join(others)}: mounts use the default options"
+            self._notes.below(f"volumes.{name}").ignore("driver_opts.o", why)
+
+    def _host_path(self, path: str, path_type: str = "") -> Object:
         if path not in _ON_EVERY_HOST:
             self.has_binds = True
             self.host_paths.append(path)
-        return {"hostPath": {"path": path}}
+        return {"hostPath": filled(path=path, type=path_type)}
 
     def _mount_devices(self) -> None:
         for each in self._service.get("devices", ()):
@@ -193,13 +207,13 @@ class Storage:
 
     def _mount_bind(self, mount: Object) -> None:
         source, options = mount["source"], mount.get("bind", {})
-        is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.directory)
+        bind = self._binds[source]
         if posixpath.basename(source) == "docker.sock":
             why = f"{source}: nodes do not run Docker or a compatible API"
             if repository_of(self._service.get("image", "")) == "traefik":
                 why += f". Ingress replaces Traefik: remove the service {self._name}, and any depends_on that names it"
             self._notes.refuse("volumes", why)
-        elif is_own and not self._sources.node:
+        elif not (bind.claim or bind.path):
             self._mount_copy(mount)
         else:
             propagation = _PROPAGATIONS.get(options.get("propagation", "").removeprefix("r"))
@@ -207,8 +221,32 @@ class Storage:
                 self._notes.refuse("volumes", f"{source}: shared mount propagation requires a privileged container")
             if options.get("create_host_path") is False:
                 self._notes.ignore("volumes", f"create_host_path: {source} is always created if it is missing")
-            read_only = mount.get("read_only") or None
-            self._add(mount["target"], self._host_path(source), readOnly=read_only, mountPropagation=propagation)
+            self._mount_bound(mount["target"], bind, mount.get("read_only") or None, propagation=propagation)
+
+    def _mount_bound(
+        self, target: str, bind: BindTarget, read_only: bool | None, sub_path: str = "", propagation: str | None = None
+    ) -> None:
+        source = self._bind_claim(bind.claim) if bind.claim else self._host_path(bind.path, bind.path_type)
+        sub_path = "/".join(filter(None, (bind.sub_path, sub_path)))
+        self._add(target, source, readOnly=read_only, mountPropagation=propagation, subPath=sub_path)
+        for rest, inner in bind.inner:
+            if read_only and inner.claim and not inner.claim.path:  # its mount point could not be created
+                self._notes.warn("volumes", f"{target} lacks the files of {inner.claim.key}: mount that path too")
+            else:
+                self._inner[posixpath.join(target, rest)] = inner, read_only
+
+    def _bind_claim(self, claim: BindClaim) -> Object:
+        if self._service.get("deploy", {}).get("mode") == "global":
+            self._notes.refuse("volumes", f"{claim.key} is on one node, but a global service runs on every node")
+        key = f"the bind mount {claim.key}"
+        self._claim(key, claim.name, labels(self._project.name))
+        if claim.is_in_place:
+            self.has_binds = True
+            self.host_claims.append(claim)
+            self.claims[key]["spec"]["storageClassName"] = HOST_CLASS
+            del self.claims[key]["metadata"]["annotations"][PREFER_SNAPSHOTS]
+        self.claims[key]["metadata"]["annotations"] |= claim.annotations
+        return {"persistentVolumeClaim": {"claimName": claim.name}}
 
     def _mount_copy(self, mount: Object) -> None:
         self.has_binds = True
@@ -304,6 +342,10 @@ class Storage:
         name = object_name(self._name, "env-file")
         self._new_file_object("Secret", name, {k: v.encode(errors="surrogateescape") for k, v in variables.items()})
         return [{"secretRef": {"name": name}}]
+
+
+def _mount_options(options: Mapping[str, str]) -> dict[str, str | None]:
+    return dict(values.pairs([each for each in options.get("o", "").split(",") if each]))
 
 
 def _in_memory(size_bytes: int | None) -> Object:

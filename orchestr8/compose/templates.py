@@ -50,6 +50,13 @@ def pod_template(
         annotations |= workloads.as_annotations("annotations", service.get("annotations", {}), notes)
         shared = _shared_pod_options(project, group, name) if len(group.members) > 1 else {}
         options[main["name"]] = filled(**container.named_ids(service), devices=storage.devices, **shared)
+    if directories := {each.name: each.path for name in group.members for each in storages[name].host_claims}:
+        # No container mounts these. They put the pod under the rules for hostPath volumes, which the claims require,
+        # and come last, so that a lost directory fails its claim before it could be created again.
+        spec["volumes"] = [
+            *spec["volumes"],
+            *({"name": object_name(name, "on-node"), "hostPath": {"path": path}} for name, path in directories.items()),
+        ]
     _reconcile_namespaces(project, group, spec, all_notes.below(f"services.{group.members[-1]}"))
     filled_volumes = [each for name in group.members for each in storages[name].filled_from_image]
     options = filled(**options)

@@ -17,9 +17,9 @@ from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.client.resources import Resource
-from orchestr8.compose.convert import BIND_NODE, NO_NODE
+from orchestr8.compose.convert import NO_NODE
 from orchestr8.compose.live import annotation
-from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, Object, label_value, object_name
+from orchestr8.compose.objects import API_VERSIONS, BIND_NODE, PROJECT_LABEL, Object, label_value, object_name
 from orchestr8.errors import AlreadyExists, Forbidden, NotFound
 
 CLAIM = "PersistentVolumeClaim"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -9,7 +10,7 @@ import click
 from msgspec.structs import replace
 
 from orchestr8.applications.objects import DeployOptions
-from orchestr8.applications.plan import object_key
+from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import PREVIEW_INLINE_BYTES, find_releasing_master, preview_release, unfinished_releases
@@ -22,12 +23,12 @@ from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.compose_project import ProjectObjects
+from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
+from orchestr8.compose.bind_sources import BindSources, RecordedBinds, local_kinds
 from orchestr8.compose.bundle import pack
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
-from orchestr8.compose.storage import BindSources
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.export import as_manifest
 
@@ -36,6 +37,15 @@ def project_release(
     cluster: Cluster, project: Project, sources: BindSources, seconds: float, **fields: Any
 ) -> ReleaseRequest:
     """``fields`` are those of ProjectRequest. Raises ManifestError, or Failure if no master could run the release."""
+    if kinds := local_kinds(project):
+        objects = ProjectObjects(cluster, project.name)
+        sources = dataclasses.replace(
+            sources,
+            kinds=kinds,
+            is_here=bool(sources.node) and sources.node == objects.this_node(),
+            is_deploy="up" not in fields,
+            recorded=RecordedBinds.of(objects.of_kinds(*WORKLOAD_KINDS, CLAIM)),
+        )
     bundle = pack(project, sources)
     find_releasing_master(cluster)
     return ReleaseRequest(

@@ -12,6 +12,7 @@ import msgspec
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import BAD_OPTION, EARLIER_DATA, NOTE, RESTORE, TIMED_OUT, WORK_FAILED, RestoreParameters
 from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
+from orchestr8.api.storage.host_directory import HAS_FILES
 from orchestr8.api.storage.trash_messages import UNDELETE_ENTRY
 from orchestr8.api.storage.volume import AWAITS_RESTORE
 from orchestr8.api.validation import syntax
@@ -71,6 +72,8 @@ async def check_claims(
         name, database = claim["metadata"]["name"], claim["metadata"].get("labels", {}).get(DATABASE_LABEL)
         if database:
             check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
+        if _annotation(claim, HAS_FILES):
+            continue
         if choice == "ignore" or (choice != "restore" and is_up and await _was_discarded(api, name)):
             continue
         if places := await _find_for_new_claim(api, name, choice):

@@ -15,13 +15,14 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.followed_images import pinned_images, with_pins
+from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import ProjectRequest, UpOptions
 from orchestr8.applications.rehearsal_options import record_rehearsal
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
-from orchestr8.compose.cluster_inputs import RECREATED, volume_paths
+from orchestr8.compose.cluster_inputs import RECREATED
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.file_versions import REVISION_KINDS, files_of_revisions
 from orchestr8.compose.for_release import ConversionRequest, ProjectConversion
@@ -129,6 +130,7 @@ class ProjectPlanner(Planner):
             last_builds=last_builds(api.view, api.namespace),
             key=recorded_key(source.name, self._live.values(), self.inputs.secret("digest key")),
             now=api.deps.clock.now().isoformat(),
+            bind_nodes=project_checks.bind_nodes(api.view, api.namespace, source.name),
             is_copy=find_copy(api.view, api.namespace) is not None,
         )
 

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.confinement import is_safe_sysctl
-from orchestr8.api.storage.volume import PersistentVolume, node_of
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.host_directory import HOST_CLASS
+from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
+from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
 from orchestr8.api.well_known import DOCKER_OPTIONS
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
@@ -14,14 +18,17 @@ from orchestr8.applications.origin import check_same_origin, recorded_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan
 from orchestr8.applications.site_check import check_host_is_free
 from orchestr8.applications.update import CLAIM
+from orchestr8.compose.bind_sources import BindNodes
 from orchestr8.compose.convert import ConvertedProject, ExternalObject
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.live import annotation, claims_apart
+from orchestr8.compose.objects import PROJECT_LABEL, label_value
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.inspection import InspectingNodes
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.site import read_host_report
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.volume_rules.matching import hostname_of, is_host_class
 from orchestr8.store.view import View
 
 _Live = Mapping[ObjectKey, Document]
@@ -34,6 +41,22 @@ def check_origin(options: DeployOptions, live: _Live, ingress: str) -> None:
         check_same_origin(
             options.name, options.origin, options.host, earlier, ingress_hosts(live.get(("Ingress", ingress)))
         )
+
+
+def bind_nodes(view: View, namespace: str, project: str) -> BindNodes:
+    """Directories stay plain hostPath volumes until an upgrade has reached the nodes."""
+    nodes, running = view.list(Node), dict[str, list[str]]()
+    for pod in view.list(Pod, namespace):
+        if pod.metadata.labels.get(PROJECT_LABEL) == label_value(project) and pod.spec.node_name:
+            is_current = not pod.has_finished and pod.metadata.deletion_timestamp is None
+            for source in filter(None, (each.host_path for each in pod.spec.volumes if is_current)):
+                running.setdefault(source.path, []).append(pod.spec.node_name)
+    is_upgraded = all(HOST_DIRECTORY_FEATURE in each.status.declared_features for each in nodes if each.is_ready)
+    return BindNodes(
+        support_directories=is_upgraded and is_host_class(view.get(StorageClass, "", HOST_CLASS)),
+        names={hostname_of(each): each.metadata.name for each in nodes},
+        running=running,
+    )
 
 
 async def check_conversion(api: RequesterApi, conversion: ProjectConversion, live: _Live) -> None:
@@ -70,7 +93,13 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
         for each in api.view.list(PersistentVolume)
         if (claim := each.spec.claim_ref) and claim.namespace == api.namespace and each.status.phase == "Bound"
     }
-    if moves := claims_apart([each.objects[-1] for each in plan.workloads], nodes):
+    hostnames = {each.metadata.name: hostname_of(each) for each in api.view.list(Node)}
+    directories = {
+        each["metadata"]["name"]: hostnames.get(annotation(each, SELECTED_NODE), "")
+        for each in (*live.values(), *plan.shared)
+        if each["kind"] == CLAIM and each["spec"].get("storageClassName") == HOST_CLASS
+    }
+    if moves := claims_apart([each.objects[-1] for each in plan.workloads], nodes, directories):
         names = ", ".join(name for name, _ in moves)
         raise OperationFailed(
             f"{names}: the data is on another node than the other mounts of its services; no service was changed",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from orchestr8.compose.bind_sources import PathKind, kind_of_directory
 from orchestr8.compose.files import Options, ProjectFiles, Scope
 from orchestr8.compose.project import COPY_BYTES, COPY_FILES, LocalFile
 from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
@@ -59,10 +60,19 @@ class CommitFiles(ProjectFiles):
     def read_bytes(self, path: Path, max_bytes: int) -> bytes:
         return self._read(path, [""], max_bytes)[""].content
 
+    def kind_of(self, source: str) -> PathKind:
+        """Return what the commit has at the source of a bind mount."""
+        if self.exists(Path(source)):
+            return "file"
+        return kind_of_directory(self._names_below(source))
+
+    def _names_below(self, source: str) -> list[str]:
+        prefix = f"{self.resolve(Path(source))}/".lstrip("/")
+        return [each.removeprefix(prefix) for each in self._tree.entries if each.startswith(prefix)]
+
     def read_mounted(self, source: str) -> dict[str, LocalFile]:
         """Return a file or the files of a directory, as ``read_local`` does."""
-        prefix = f"{self.resolve(Path(source))}/".lstrip("/")
-        names = [each.removeprefix(prefix) for each in self._tree.entries if each.startswith(prefix)]
+        names = self._names_below(source)
         if len(names) > COPY_FILES:
             raise ManifestError(source, f"a mounted directory can have {COPY_FILES} files: copy it into the image")
         return self._read(Path(source), names or [""], COPY_BYTES)

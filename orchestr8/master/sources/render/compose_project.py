@@ -14,13 +14,13 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.images.builds import DOCKERFILE_NAMES, SECRET_ID
 from orchestr8.applications.git_release import GitBuild
+from orchestr8.compose.bind_sources import BindSources, bind_mounts
 from orchestr8.compose.builds import BuildSection, built_services, read_build
 from orchestr8.compose.bundle import pack
 from orchestr8.compose.files import VARIABLES, Options
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project, load_files
 from orchestr8.compose.pushed import check_pushed
-from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest
 from orchestr8.manifests.manifest_text import ManifestError
 from orchestr8.master.sources.render.commit_files import ROOT, CommitFiles, with_relative_paths
@@ -43,7 +43,9 @@ def _load(tree: Tree, inputs: ProjectInputs) -> CommitProject:
     named, profiles = (list(filter(None, each)) for each in (inputs.options.files, inputs.options.profiles))
     files = CommitFiles(tree, inputs.path, Options(named, inputs.name, ".", environ=inputs.variables))
     project = dataclasses.replace(load_files(files, profiles), where=with_relative_paths(files.where))
-    settings, sources = project.settings, BindSources("", functools.cache(files.read_mounted))
+    mounted = {mount["source"] for _, mount in bind_mounts(project) if Path(mount["source"]).is_relative_to(ROOT)}
+    kinds = {source: files.kind_of(source) for source in mounted}
+    settings, sources = project.settings, BindSources("", functools.cache(files.read_mounted), kinds, is_deploy=True)
     sections = {name: read_build(project, name) for name in built_services(project)}
     is_intended = sections or named or inputs.options.service or settings.service or not inputs.is_new
     if not is_intended and files.exists(project.directory / "Dockerfile"):

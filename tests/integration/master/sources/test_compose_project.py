@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 
 import pytest
@@ -103,11 +104,18 @@ def test_access_to_a_node_is_refused(repository):
     assert not load(repository, "ports: ['8080:80'], volumes: [/data], labels: {app.kubernetes.io/name: a}").error
 
 
+def test_writable_path_without_files_becomes_a_claim(repository):
+    repository.commit({"uploads/.gitkeep": b""})
+    project, sources = unpack(load(repository, "volumes: ['./data:/a', './uploads:/b']").bundle)
+    claims = convert(project, dataclasses.replace(sources, is_deploy=True)).claims
+    assert [each["metadata"]["name"] for each in claims] == ["shop-data-dir", "shop-uploads-dir"]
+
+
 def test_unusable_files_are_named(repository):
     (repository.directory / "loop").symlink_to("loop")
     pointer = b"version https://git-lfs.github.com/spec/v1"
     repository.commit({"large": bytes(1 << 20), "video": pointer, "Dockerfile": b""})
     for name, problem in (("loop", "symlinks"), ("large", "limit"), ("video", "LFS"), ("data", "named volume")):
-        assert re.match(f"{name}: .*{problem}", load(repository, f"volumes: ['./{name}:/a']").error)
+        assert re.match(f"{name}: .*{problem}", load(repository, f"volumes: ['./{name}:/a:ro']").error)
     assert "--build-secret id=a" in load(repository, "build: {secrets: [a]}", "secrets: {a: {environment: PATH}}").error
     assert "does not build the Dockerfile" in load(repository, is_new=True).error

@@ -1,0 +1,136 @@
+"""Bind mounts of Compose projects: their node, their backups, and who may reach a node's directory through them."""
+
+from __future__ import annotations
+
+import json
+
+import trio
+
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
+from orchestr8.api.storage.volume import node_of
+from orchestr8.api.workloads.replicas import Deployment
+from tests.simulation.procedures import storage
+from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.projects import deploy
+
+CLAIM, PATH = "shop-srv-shop-dir", "/srv/shop"
+
+
+def service(cluster, source: str, line: str = "started") -> dict:
+    script = f"sh -c 'echo {line} >> /data/rows; sleep 99999'"
+    return {"image": cluster.push("registry.test/busybox:1"), "command": script, "volumes": [f"{source}:/data"]}
+
+
+async def running_on(cluster, prefix: str = "db") -> str:
+    def nodes():
+        return [each.spec.node_name for each in cluster.pods(prefix) if each.status.phase == "Running"]
+
+    return (await cluster.wait_for(f"{prefix} runs", nodes))[0]
+
+
+def claim_for(name: str, path: str) -> dict:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    metadata = {"name": name, "annotations": {"orchestr8.io/host-directory": path}}
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": metadata,
+        "spec": spec | {"storageClassName": "host-directory"},
+    }
+
+
+def pod_with(cluster, claim: str, path: str = "") -> dict:
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
+    volumes += [{"name": "proof", "hostPath": {"path": path}}] if path else []
+    spec = {"containers": [{"name": "main", "image": cluster.push("registry.test/web:1")}], "volumes": volumes}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": claim}, "spec": spec}
+
+
+async def test_service_waits_for_its_directory_and_follows_its_restore(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.set_backup_target()
+        (neighbour := tmp_path / "wiki").mkdir()
+        (neighbour / "compose.yaml").write_text(json.dumps({"services": {"wiki": service(cluster, "./data", "page")}}))
+        await cluster.run(f"deploy {neighbour} -n default")
+        command = deploy(tmp_path, {"db": service(cluster, PATH), "app": service(cluster, "./data", "upload")})
+        await cluster.run(command)
+        assert cluster.storage.read("shop-data-dir") == ["upload"] and cluster.storage.read("wiki-data-dir") == ["page"]
+        first = await running_on(cluster)
+        (other,) = {"w1", "w2"} - {first}
+        await cluster.run(f"volume backup {CLAIM}")
+
+        await cluster.run(f"cordon {first}")
+        await cluster.run("rollout restart deploy/db")
+        await trio.sleep(60)
+        assert [each.spec.node_name for each in cluster.pods("db")] == [None]
+        await cluster.run(f"volume restore {CLAIM} --from latest --to {other} --yes")
+        assert await running_on(cluster) == other and cluster.storage.volume(CLAIM).spec.local.path == PATH
+        await cluster.run(f"uncordon {first}")
+        await cluster.run(command)
+        assert cluster.storage.read(CLAIM) == ["started"] * 2 and await running_on(cluster) == other
+
+        assert f"{PATH} on node {other} keeps the old files" in " ".join(
+            (await cluster.attempt(f"volume move {CLAIM} --class disk --stop-pods")).output.split()
+        )
+        await cluster.run(command)
+        assert "hostPath" not in await cluster.run("get deploy/db -o json")
+        assert cluster.storage.read(CLAIM)[:3] == ["started"] * 3
+        assert "cannot move to the class" in await cluster.fail(f"volume move {CLAIM} --class host-directory")
+
+
+async def test_directory_gets_its_claim_once_the_nodes_are_upgraded(tmp_path, autojump_clock, monkeypatch):
+    async def old_features(volumes):
+        return tuple(each for each in await features(volumes) if each != HOST_DIRECTORY_FEATURE)
+
+    def claims():
+        return [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)]
+
+    features = storage._Volumes.features
+    monkeypatch.setattr(storage._Volumes, "features", old_features)
+    async with simulated_cluster(tmp_path) as cluster:
+        idle = {"image": cluster.push("registry.test/web:1"), "volumes": [f"{PATH}:/data"]}
+        await cluster.run("cordon w1")
+        await cluster.run(command := deploy(tmp_path, {"db": idle}))
+        await cluster.run("uncordon w1")
+        assert await running_on(cluster) == "w2" and not claims()
+        monkeypatch.undo()
+        for worker in cluster.world.workers.values():
+            await worker.kill()
+            await worker.start()
+        await cluster.run("wait node --all --for condition=Ready")
+        await cluster.wait_for(
+            "the nodes are upgraded", lambda: str(cluster.view.stored_list("Node")).count("HostDir") >= 2
+        )
+        await cluster.run("taint node w2 busy=yes:PreferNoSchedule")
+        await cluster.run(command)
+        assert claims() == [CLAIM] and node_of(cluster.storage.volume(CLAIM)) == await running_on(cluster) == "w2"
+        assert not cluster.view.get(Deployment, "default", "db").spec.template.spec.node_selector
+
+
+async def test_claim_reaches_no_further_than_a_host_path_pod(tmp_path, autojump_clock):
+    async def phase(name: str, path: str, listed: str) -> str:
+        await cluster.apply(claim_for(name, path))
+        await cluster.apply(pod_with(cluster, name, listed))
+        await trio.sleep(30)
+        return cluster.view.get(PersistentVolumeClaim, "default", name).status.phase
+
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.set_backup_target()
+        assert await phase("alone", "/srv/a", "") == "Pending"
+        assert await phase("other", "/srv/a", "/srv/b") == "Pending"
+        assert await phase("system", "/etc/ssh", "/etc/ssh") == "Pending"
+        assert await phase("allowed", "/srv/a", "/srv/a") == "Bound"
+        await cluster.run("volume backup allowed")
+
+        assert await phase("inner", "/srv/a/b", "/srv/a/b") == "Bound"
+        node = node_of(cluster.storage.volume("inner"))
+        shared = await cluster.fail(f"volume restore allowed --from latest --to {node} --yes")
+        assert "also has the files of another claim, inner -n default" in shared
+
+        await cluster.run("delete pod allowed")
+        await cluster.run("label namespace default pod-security.kubernetes.io/enforce=baseline")
+        refused = await cluster.attempt("apply -f -", json.dumps(pod_with(cluster, "allowed")))
+        assert "level baseline of namespace default forbids /srv/a" in " ".join(refused.output.split())
+        for line in ("backup allowed", f"backup allowed -o {tmp_path}/a.tar", "restore allowed --from latest --yes"):
+            assert "forbids /srv/a" in " ".join((await cluster.attempt(f"volume {line}")).output.split())
