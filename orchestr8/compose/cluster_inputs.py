@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from orchestr8.api.well_known import DOCKER_OPTIONS, RESTART_POLICY
-from orchestr8.applications.image_volumes import volume_paths as volume_paths
 from orchestr8.compose import workloads
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.objects import Object, claims_in, digest, filled, label_value, object_name

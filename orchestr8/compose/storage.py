@@ -12,8 +12,7 @@ from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.compose import keys, values
-from orchestr8.compose.bind_sources import BindClaim, bound_device
-from orchestr8.compose.bind_sources import BindSources as BindSources
+from orchestr8.compose.bind_sources import BindClaim, BindSources, bound_device
 from orchestr8.compose.binds import BACKUP_KEY, BindTarget
 from orchestr8.compose.coolify.generated import USED_VALUES
 from orchestr8.compose.files import VARIABLES

@@ -14,10 +14,10 @@ from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose import bundle, for_release
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.files import Options
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.project import load, read_local
-from orchestr8.compose.storage import BindSources
 from orchestr8.manifests.manifest_text import ManifestError
 from orchestr8.master.apiserver.object_client import ObjectClient, path_of
 from tests.support.apiserver.local_api import Api

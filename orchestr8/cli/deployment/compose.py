@@ -25,11 +25,11 @@ from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import ProjectObjects
 from orchestr8.cli.objects.compose_release import prepare_release, project_release, show_preview
 from orchestr8.compose import frontend as frontends
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.builds import built_services
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.objects import ingress_name, object_name
 from orchestr8.compose.project import Project, load_files, read_local
-from orchestr8.compose.storage import BindSources
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,13 +23,13 @@ from orchestr8.cli.from_docker.engine import EngineClient
 from orchestr8.cli.host.firewall.ports import firewall_without_ingress
 from orchestr8.cli.host.firewall.services import INGRESS_PORTS
 from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover
 from orchestr8.compose.from_docker.traefik_config import is_traefik
 from orchestr8.compose.live import annotation, service_of
 from orchestr8.compose.objects import Object
 from orchestr8.compose.project import Project, read_local
-from orchestr8.compose.storage import BindSources
 from orchestr8.util.sizes import format_size
 from orchestr8.util.trees import disk_bytes
 

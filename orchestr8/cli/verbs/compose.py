@@ -29,15 +29,15 @@ from orchestr8.cli.options import ignored_yes_option, option_value, with_cluster
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.builds import built_services
 from orchestr8.compose.coolify.generated import new_secrets
 from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST
-from orchestr8.compose.live import service_of, services_in
-from orchestr8.compose.objects import Object, object_name
+from orchestr8.compose.live import annotation, service_of, services_in
+from orchestr8.compose.objects import BIND_SOURCE, Object, object_name
 from orchestr8.compose.project import load, read_local
-from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 # Docker Compose commands that we do not implement, and their replacements.
@@ -278,7 +278,7 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:
     """Remove the project or some of its services.
 
-    Volumes are kept unless you pass -v. An unfinished `up` or `deploy` is cancelled first.
+    Volumes are kept unless you pass -v, and bind mounts always. An unfinished `up` or `deploy` is cancelled first.
     """
     seconds, objects = duration_seconds(timeout), _project_objects(cluster)
 
@@ -291,15 +291,19 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
         if not dry_run and cancel_releases(objects):
             found = find_objects()
     deadline = cluster.clock.monotonic_seconds() + seconds
-    kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
-    claims = [each["metadata"]["name"] for each in found if each["kind"] == CLAIM and volumes]
-    announce_deletion(cluster, [objects.ref(CLAIM, name) for name in claims])
-    for each in found if volumes and not dry_run else ():
-        if each["kind"] == CLAIM:
-            _mark_discarded(objects, each)
+    claims = [each for each in found if each["kind"] == CLAIM]
+    kept = [each for each in claims if not volumes or annotation(each, BIND_SOURCE)]
+    discarded = [each for each in claims if each not in kept]
+    announce_deletion(cluster, [objects.ref(CLAIM, each["metadata"]["name"]) for each in discarded])
+    for each in () if dry_run else discarded:
+        _mark_discarded(objects, each)
     objects.delete([each for each in found if each not in kept], deadline, dry_run=dry_run)
-    if kept:
-        click.echo(f"volumes kept: {', '.join(each['metadata']['name'] for each in kept)} (-v deletes them)")
+    if named := [each["metadata"]["name"] for each in kept if not annotation(each, BIND_SOURCE)]:
+        click.echo(f"volumes kept: {', '.join(named)} (-v deletes them)")
+    if bound := [each["metadata"]["name"] for each in kept if annotation(each, BIND_SOURCE)]:
+        click.echo(
+            f"bind mounts kept: {', '.join(bound)} (to delete one: orchestr8 delete pvc CLAIM -n {cluster.namespace})"
+        )
     if not found:
         click.echo(f"The project has no objects in namespace {cluster.namespace}.", err=True)
 

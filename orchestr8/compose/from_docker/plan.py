@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.compose import workloads
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.cluster_inputs import ClusterInputs
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.from_docker import traefik
@@ -26,7 +27,6 @@ from orchestr8.compose.from_docker.traefik_config import is_traefik
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, find_setup, is_routed
 from orchestr8.compose.objects import Notes, Object
 from orchestr8.compose.project import FROM_ENV_FILES, Project
-from orchestr8.compose.storage import BindSources
 from orchestr8.errors import Conflict, NotFound
 
 _RECREATE = "run `docker compose up -d` first, or choose the file that Docker used"

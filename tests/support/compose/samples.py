@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import load, read_local
-from orchestr8.compose.storage import BindSources
 from tests import ROOT
 
 PROJECTS = Path(__file__).resolve().parent / "projects"

@@ -8,13 +8,13 @@ import pytest
 
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.client.manifests import ManifestError
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.cluster_inputs import ClusterInputs
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.live import claims_apart
 from orchestr8.compose.objects import claims_in
 from orchestr8.compose.project import load, read_local
-from orchestr8.compose.storage import BindSources
 from tests.support.compose.samples import PROJECTS, converted, find, one_service, pod, write
 
 

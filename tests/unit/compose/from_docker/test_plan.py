@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.files import Options
 from orchestr8.compose.from_docker.containers import DockerContainer, DockerImage, DockerInventory, DockerVolume
 from orchestr8.compose.from_docker.plan import TakeoverPlan, TakeoverTarget, plan_takeover
@@ -17,7 +18,6 @@ from orchestr8.compose.from_docker.traefik import find_routes, route_objects, se
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, read_setup
 from orchestr8.compose.objects import Notes
 from orchestr8.compose.project import load, read_local
-from orchestr8.compose.storage import BindSources
 from orchestr8.errors import Conflict, NotFound
 
 pytestmark = pytest.mark.usefixtures("directory")
