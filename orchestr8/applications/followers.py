@@ -2,18 +2,23 @@
 
 A follower is a CronJob or Deployment with the label ``FOLLOWS``. Its pod template records which variables it has
 inherited, so that those that the user has added, changed or removed there are kept.
+
+A derived pod has none of the Deployment's persistent volumes, because a second writer could damage their data. It has
+the image's files there, read-only, so that a write fails instead of vanishing with the pod.
 """
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import hashlib
 import json
+import posixpath
 
 import msgspec
 
-from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.api.cluster.drain import DISPOSABLE_VOLUMES
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
+from orchestr8.applications.image_volumes import mounts_by_path, persistent_mounts
 from orchestr8.applications.images import IMAGE_ID
 from orchestr8.applications.objects import Document, annotations_of, main_container, set_annotation
 from orchestr8.applications.variables import VARIABLES_DIGEST
@@ -21,6 +26,8 @@ from orchestr8.applications.variables import VARIABLES_DIGEST
 FOLLOWS = "orchestr8.io/follows"  # label: the name of a Deployment in the same namespace
 FOLLOWER_KINDS = ("CronJob", "Deployment")
 _INHERITED = "orchestr8.io/inherited"  # on a follower's pod template: _Inherited as JSON
+VOLUME_ANNOTATIONS = (FILL_FROM_IMAGE, DISPOSABLE_VOLUMES)  # of a derived pod, for its read-only volumes
+_READ_ONLY = "o8-read-only-"  # starts the names of those volumes
 _POD_FIELDS = (
     *("automountServiceAccountToken", "dnsConfig", "dnsPolicy", "enableServiceLinks", "hostAliases", "hostUsers"),
     *("nodeSelector", "runtimeClassName", "securityContext", "serviceAccountName", "tolerations"),
@@ -30,17 +37,20 @@ _COPIED_VOLUMES = ("configMap", "downwardAPI", "emptyDir", "image", "projected",
 
 
 class _Inherited(msgspec.Struct):
-    """The digest of all that a follower has inherited, and of each entry of the lists, by its key."""
+    """The digest of all that a follower has inherited, and of each entry of the lists, by its key.
+
+    Version 0.3 did not record the ``read_only`` paths, and does not count them in ``version``.
+    """
 
     version: str = ""
     entries: dict[str, str] = {}
+    read_only: list[str] | None = None
 
 
 def derived_template(deployment: Document, name: str) -> Document:
     """Return a pod template with one container, ``name``, that has the Deployment's image, variables and settings.
 
-    It has no command, and none of the labels, ports and probes that attract requests. It has no persistent volumes,
-    because a second writer could damage their data.
+    It has no command, and none of the labels, ports and probes that attract requests.
     """
     pod, main = deployment["spec"]["template"]["spec"], main_container(deployment)
     volumes = {each["name"]: each for each in pod.get("volumes", ()) if each.keys() & _COPIED_VOLUMES}
@@ -54,18 +64,31 @@ def derived_template(deployment: Document, name: str) -> Document:
     return template
 
 
-def omitted_mounts(deployment: Document) -> list[str]:
-    """Return the paths at which the Deployment has a volume and a derived pod has none."""
-    kept = derived_template(deployment, "derived")["spec"]["containers"][0].get("volumeMounts", ())
-    return [each["mountPath"] for each in main_container(deployment).get("volumeMounts", ()) if each not in kept]
-
-
 def updated_follower(follower: Document, deployment: Document) -> Document:
     """Return the follower with the Deployment's image and variables. It is unchanged if it has inherited them."""
     result = copy.deepcopy(follower)
-    spec = result["spec"]["jobTemplate"]["spec"] if result["kind"] == "CronJob" else result["spec"]
-    _inherit(spec["template"], deployment)
+    _inherit(_template_of(result), deployment)
     return result
+
+
+def is_up_to_date(follower: Document, deployment: Document) -> bool:
+    """A worker of version 0.3 gets its read-only paths with the next change, so that an upgrade restarts nothing."""
+    earlier, wanted = (_record_of(_template_of(each)) for each in (follower, updated_follower(follower, deployment)))
+    if earlier.read_only is None and follower["kind"] == "Deployment":
+        return earlier.version == wanted.version
+    return earlier == wanted
+
+
+def _template_of(follower: Document) -> Document:
+    template: Document = follower["spec"].get("jobTemplate", follower)["spec"]["template"]
+    return template
+
+
+def _record_of(template: Document) -> _Inherited:
+    try:
+        return msgspec.json.decode(annotations_of(template).get(_INHERITED, ""), type=_Inherited)
+    except msgspec.DecodeError:
+        return _Inherited()
 
 
 def _inherit(template: Document, deployment: Document) -> None:
@@ -76,11 +99,11 @@ def _inherit(template: Document, deployment: Document) -> None:
     records = {name: annotations_of(source).get(name, "") for name in (IMAGE_ID, VARIABLES_DIGEST)}
     lists = {"env": (container, main), "envFrom": (container, main), "imagePullSecrets": (pod, source["spec"])}
     offered = {field: _by_key(field, owner) for field, (_, owner) in lists.items()}
-    earlier, version = _Inherited(), _digest([image, architecture, records, offered])
-    with contextlib.suppress(msgspec.DecodeError):
-        earlier = msgspec.json.decode(annotations_of(template).get(_INHERITED, ""), type=_Inherited)
-    if earlier.version == version:
+    earlier, version = _record_of(template), _digest([image, architecture, records, offered])
+    paths = _data_paths(source["spec"], main)
+    if (earlier.version, earlier.read_only or []) == (version, paths):
         return
+    _make_read_only(template, paths)
     container.update(image)
     if architecture:
         pod["nodeSelector"] = pod.get("nodeSelector", {}) | {ARCHITECTURE_LABEL: architecture}
@@ -92,8 +115,46 @@ def _inherit(template: Document, deployment: Document) -> None:
         if merged := wanted | own:
             owner[field] = copy.deepcopy(list(merged.values()))
     entries = {key: _digest(each) for by_key in offered.values() for key, each in by_key.items()}
-    for name, value in (records | {_INHERITED: msgspec.json.encode(_Inherited(version, entries)).decode()}).items():
+    record = msgspec.json.encode(_Inherited(version, entries, paths)).decode()
+    for name, value in (records | {_INHERITED: record}).items():
         set_annotation(template, name, value)
+
+
+def _data_paths(pod: Document, main: Document) -> list[str]:
+    """A host path without a type may be a file, such as a socket, over which no directory can be mounted."""
+    on_host = (each for each in pod.get("volumes", ()) if "hostPath" in each)
+    files = {each["name"] for each in on_host if not each["hostPath"].get("type", "").startswith("Directory")}
+    mounts = persistent_mounts(pod, main).items()
+    return sorted(path for path, each in mounts if not each.get("readOnly") and each["name"] not in files)
+
+
+def _make_read_only(template: Document, paths: list[str]) -> None:
+    """Replace the read-only mounts. The user may have mounted a volume of their own at such a path."""
+
+    def is_own(name: str) -> bool:
+        return not name.startswith(_READ_ONLY)
+
+    pod, container = template["spec"], template["spec"]["containers"][0]
+    mounts = {path: each for path, each in mounts_by_path(container).items() if is_own(each["name"])}
+    names: dict[str, str] = {}
+    for path in (each for each in paths if each not in mounts):
+        # The runtime could not create a mount point inside a read-only volume, but the node creates a sub-path.
+        parent = next((each for each in names if path.startswith(f"{each}/")), path)
+        mount = {
+            "name": names.setdefault(parent, f"{_READ_ONLY}{_digest(parent)}"),
+            "mountPath": path,
+            "readOnly": True,
+        }
+        mounts[path] = mount if parent == path else mount | {"subPath": posixpath.relpath(path, parent)}
+    volumes = [each for each in pod.get("volumes", ()) if is_own(each["name"])]
+    volumes += ({"name": each, "emptyDir": {}} for each in names.values())
+    for owner, field, items in ((container, "volumeMounts", [*mounts.values()]), (pod, "volumes", volumes)):
+        owner.pop(field, None)
+        if items:
+            owner[field] = items
+    for annotation in VOLUME_ANNOTATIONS:
+        own = filter(is_own, annotations_of(template).get(annotation, "").split(","))
+        set_annotation(template, annotation, ",".join(filter(None, (*own, *names.values()))))
 
 
 def _by_key(field: str, owner: Document) -> dict[str, Document]:

@@ -2,17 +2,26 @@
 
 A rollback restores a revision's pod template and annotations. Some annotations describe how to deploy rather than the
 revision, so they must stay: otherwise the next deployment would skip its migration, or run one that was removed.
+Volumes and databases stay too, or the restored version would run without its data.
 """
 
 from __future__ import annotations
 
+import copy
+import zlib
 from collections.abc import Iterator
 
-from orchestr8.applications.image_volumes import EPHEMERAL_PATHS
+from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.edited_objects import unmount
+from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths, mounts_by_path, persistent_mounts
 from orchestr8.applications.objects import (
+    DATABASE_URL,
     PORT_NAME,
     REHEARSE,
     REHEARSE_PATHS,
+    ROLLING_UPDATE,
     Document,
     annotations_of,
     main_container,
@@ -20,6 +29,7 @@ from orchestr8.applications.objects import (
 )
 from orchestr8.applications.origin import DEPLOYED_FROM
 from orchestr8.applications.release_request import RELEASE_COMMAND
+from orchestr8.applications.update import writable_volumes
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
 _KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, EPHEMERAL_PATHS)
@@ -31,6 +41,72 @@ def keep_deploy_options(restored: Document, before: Document) -> None:
     for name in _KEPT_OPTIONS:
         set_annotation(restored, name, annotations_of(before).get(name, ""))
     keep_env_files(restored, before)
+
+
+def keep_data(restored: Document, before: Document) -> None:
+    """Give the restored Deployment the volumes and databases that it had before the rollback."""
+    labels = before["metadata"].get("labels") or {}
+    if DATABASE_LABEL in labels:  # each major version has its own claim
+        return
+    template, present = restored["spec"]["template"], before["spec"]["template"]
+    containers = {each["name"]: each for each in template["spec"]["containers"]}
+    for old in present["spec"]["containers"]:
+        if (container := containers.get(old["name"])) is not None:
+            _keep_volumes(template, container, present, old)
+            for variable in old.get("env", ()):
+                if variable.get("valueFrom", {}).get("secretKeyRef", {}).get("key") == DATABASE_URL:
+                    env = {each["name"]: each for each in container.get("env", ())}
+                    container["env"] = [*(env | {variable["name"]: variable}).values()]
+    unmount(restored, persistent_mounts(template["spec"], main_container(restored)).keys() & ephemeral_paths(before))
+    if writable_volumes(template["spec"]) and restored["spec"].get("strategy") == ROLLING_UPDATE:
+        restored["spec"]["strategy"] = {"type": "Recreate"}  # the revision has brought a volume back
+
+
+def restored_template(workload: Document, revision: Revision) -> Document:
+    """Return the pod template that an application's workload gets in a rollback to this revision."""
+    restored = copy.deepcopy(workload | {"spec": workload["spec"] | {"template": revision.template}})
+    if workload["kind"] == "Deployment":
+        keep_data(restored, workload)
+    return dict(restored["spec"]["template"])
+
+
+def _keep_volumes(template: Document, container: Document, present: Document, old: Document) -> None:
+    """A volume that has moved returns to the path at which the restored version expects it."""
+    pod, kept = template["spec"], persistent_mounts(present["spec"], old)
+    mounts, used = mounts_by_path(container), _mounted_names(pod)
+    elsewhere = [_data_of(pod, each) for path, each in persistent_mounts(pod, container).items() if path not in kept]
+    for path, mount in kept.items():
+        data = source, _ = _data_of(present["spec"], mount)
+        if (_data_of(pod, mounts[path]) == data) if path in mounts else (data in elsewhere):
+            continue
+        volumes = pod.setdefault("volumes", [])
+        name = next((each["name"] for each in volumes if each == {"name": each["name"], **source}), "")
+        if not name:
+            name = mount["name"]
+            while any(each["name"] == name for each in volumes):
+                name = f"{name[:50]}-{zlib.crc32(name.encode()):08x}"
+            volumes.append({"name": name, **source})
+        mounts[path] = mount | {"name": name}
+        container["volumeMounts"] = [*mounts.values()]
+        filled = [*filter(None, annotations_of(template).get(FILL_FROM_IMAGE, "").split(","))]
+        if mount["name"] in annotations_of(present).get(FILL_FROM_IMAGE, "").split(",") and name not in filled:
+            set_annotation(template, FILL_FROM_IMAGE, ",".join((*filled, name)))
+        if "hostPath" in source:  # only the placement ties the pod to the directory's node
+            pod.update(
+                {field: present["spec"][field] for field in ("nodeSelector", "affinity") if field in present["spec"]}
+            )
+    if replaced := used - _mounted_names(pod):
+        pod["volumes"] = [each for each in pod["volumes"] if each["name"] not in replaced]
+
+
+def _data_of(pod: Document, mount: Document) -> tuple[Document, str]:
+    volume: Document = next((each for each in pod.get("volumes", ()) if each["name"] == mount["name"]), {})
+    return {key: value for key, value in volume.items() if key != "name"}, mount.get("subPath", "")
+
+
+def _mounted_names(pod: Document) -> set[str]:
+    containers = (*pod["containers"], *pod.get("initContainers", ()))
+    return {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
 
 
 def rollback_warnings(restored: Document, before: Document) -> list[str]:
@@ -52,7 +128,8 @@ def _lost_options(restored: Document, before: Document) -> Iterator[str]:
             yield f"--env-from {name}"
         elif not remembered_env_files(before):  # otherwise the next deployment reads the file, or warns
             yield "--env-file"
-    yield from (f"--volume {each['name']}:{each['mountPath']}" for each in lost("volumeMounts"))
+    moved = persistent_mounts(before["spec"]["template"]["spec"], old).items()
+    yield from (f"--volume {each['name']}:{path}" for path, each in moved if path not in mounts_by_path(new))
     yield from (f"--port {each['containerPort']}" for each in lost("ports") if each.get("name") == PORT_NAME)
     if (path := health_path_of(old)) and path != health_path_of(new):
         yield f"--health-path {path}"

@@ -76,9 +76,13 @@ def has_terminal() -> bool:
 
 def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
     """Print the diff between the current pod template and that of a revision."""
+    from orchestr8.applications.rollback import restored_template
+    from orchestr8.compose.membership import application_of
     from orchestr8.manifests import yaml_values
 
-    current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], revision.template))
+    is_application = application_of(workload["metadata"].get("labels") or {})
+    restored = restored_template(workload, revision) if is_application else revision.template
+    current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], restored))
     output.print_difference(current, target, "current", f"revision {revision.number}")
     if current == target:
         click.echo("This revision has the same template as the current one.")

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.applications.followers import FOLLOWS, derived_template, omitted_mounts
+from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.objects import Document
 from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.display import output
 from orchestr8.cli.objects.applications import main_workload
 from orchestr8.errors import BadRequest
 
@@ -25,14 +24,6 @@ def read_source(cluster: Cluster, source: str | None, *, has_image: bool) -> Doc
     if item is None or item.resource.kind != "Deployment":
         raise BadRequest("--from must have the form deploy/NAME or app/NAME")
     return cluster.get(item)
-
-
-def template_from(deployment: Document, name: str) -> Document:
-    """Return the derived pod template, and warn about the volumes that it lacks."""
-    if paths := omitted_mounts(deployment):
-        owner = deployment["metadata"]["name"]
-        output.print_warnings([f"{name} does not mount {', '.join(paths)}: to use those files, exec in deploy/{owner}"])
-    return derived_template(deployment, name)
 
 
 def follower_labels(deployment: Document) -> dict[str, str]:

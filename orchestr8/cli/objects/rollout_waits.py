@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from orchestr8.api import operation
-from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, is_up_to_date
 from orchestr8.cli.app_releases import print_release
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
@@ -54,7 +54,7 @@ def wait_for_followers(cluster: Cluster, item: ResourceRef, wait_seconds: float)
             found = cluster.list(resource, item.namespace, labelSelector=f"{FOLLOWS}={item.name}")
             followers += [ResourceRef(resource, each["metadata"]["name"], item.namespace) for each in found]
     for follower in followers:
-        while (live := cluster.get(follower)) != updated_follower(live, cluster.get(item)):
+        while not is_up_to_date(live := cluster.get(follower), cluster.get(item)):
             if cluster.clock.monotonic_seconds() >= deadline:
                 raise Failure(f"{follower.text} has not followed {item.text} yet", "orchestr8 status", TIMED_OUT)
             cluster.clock.sleep(_POLL_SECONDS)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import click
 
+from orchestr8.applications.followers import derived_template
 from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.objects.derived_pods import follower_labels, from_option, read_source, template_from
+from orchestr8.cli.objects.derived_pods import follower_labels, from_option, read_source
 from orchestr8.cli.objects.new_objects import Document, container_name_for, creates, number_or_name, split_values
 from orchestr8.cli.options import parse_map
 from orchestr8.errors import BadRequest
@@ -44,7 +45,7 @@ def deployment(
     containers: list[Document] = [{"name": container_name_for(each), "image": each} for each in split_values(images)]
     template: Document = {"metadata": {}, "spec": {"containers": containers}}
     if followed := read_source(cluster, source, has_image=bool(containers)):
-        template = template_from(followed, container_name_for(name))
+        template = derived_template(followed, container_name_for(name))
         containers = template["spec"]["containers"]
     if command and len(containers) > 1:
         raise BadRequest("a command cannot be combined with several images")
@@ -112,7 +113,7 @@ def cronjob(
 ) -> Document:
     """Create a CronJob, which runs a Job on a schedule. With --from, it follows each rollout of that Deployment."""
     followed = read_source(cluster, source, has_image=image is not None)
-    pod = template_from(followed, name) if followed else _image_template(name, str(image))
+    pod = derived_template(followed, name) if followed else _image_template(name, str(image))
     template = {"metadata": {"name": name}, "spec": _job_spec(pod, command, restart)}
     return {
         "apiVersion": "batch/v1",

@@ -7,11 +7,13 @@ from typing import Any
 
 import click
 
+from orchestr8.applications.followers import VOLUME_ANNOTATIONS, derived_template
+from orchestr8.applications.objects import annotations_of
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display.dashboard_pages import is_human_readable
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
-from orchestr8.cli.objects.derived_pods import from_option, read_source, template_from
+from orchestr8.cli.objects.derived_pods import from_option, read_source
 from orchestr8.cli.objects.new_objects import create_object, with_overrides
 from orchestr8.cli.objects.pods import wait_exit_code, wait_started
 from orchestr8.cli.options import parse_map, parse_pairs
@@ -139,8 +141,11 @@ def run(
 def pod_for(name: str, deployment: Document | None, **options: Any) -> Document:
     """Build the pod from the options of `run`, and the Deployment that --from names."""
     spec: Document = {"containers": [{"name": name, "image": options["image"]}], "dnsPolicy": "ClusterFirst"}
+    annotations: dict[str, str] = {}
     if deployment is not None:
-        spec |= template_from(deployment, name)["spec"]
+        template = derived_template(deployment, name)
+        spec |= template["spec"]
+        annotations = {key: text for key, text in annotations_of(template).items() if key in VOLUME_ANNOTATIONS}
     container = spec["containers"][0]
     if options["words"]:
         container["command" if options["is_command"] else "args"] = list(options["words"])
@@ -158,7 +163,7 @@ def pod_for(name: str, deployment: Document | None, **options: Any) -> Document:
     if options["tty"]:
         container["tty"] = True
     metadata = {"name": name, "labels": parse_map(options["labels"]) or {"run": name}}
-    if annotations := parse_pairs(options["annotations"]):
+    if annotations := annotations | parse_pairs(options["annotations"]):
         metadata["annotations"] = annotations
     return {
         "apiVersion": "v1",

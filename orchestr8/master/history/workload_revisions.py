@@ -30,7 +30,9 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.project_rollback import ServiceRevisions, plan_project_rollback
+from orchestr8.applications.rollback import restored_template
 from orchestr8.compose.file_versions import rollback_warnings
+from orchestr8.compose.membership import application_of
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -192,10 +194,11 @@ def _rollback_plan(workload: Document, revisions: dict[int, Revision], requested
     number = next((each for each in revisions if str(each) == requested), 0)
     if not number:
         raise NotFound(f"{name} has no revision {requested}")
-    patch_type, patch = revision_list.rollback_patch(workload, revisions[number])
+    patch_type, patch = revision_list.rollback_patch(workload, revision := revisions[number])
+    is_application = application_of(workload["metadata"].get("labels") or {})
     return {
         "present": yaml_values.dump(workload["spec"]["template"]),
-        "earlier": yaml_values.dump(revisions[number].template),
+        "earlier": yaml_values.dump(restored_template(workload, revision) if is_application else revision.template),
         "patchType": patch_type,
         "patch": patch,
     }

@@ -203,7 +203,7 @@ def test_follower_keeps_its_own_variables() -> None:
     )
     template = derived_template(world.deployment, "worker")
     (container,) = template["spec"]["containers"]
-    assert container.keys() == {"name", "image", "env"} and "labels" not in template["metadata"]
+    assert container.keys() == {"name", "image", "env", "volumeMounts"} and "labels" not in template["metadata"]
     container["env"][2:] = [{"name": "OVERRIDDEN", "value": "own"}, {"name": "ADDED", "value": "own"}]
     world.deploy(image="shop:2", env=dict.fromkeys(("CHANGED", "OVERRIDDEN", "NEW"), "2"), unset_env=("GONE",))
     follower = updated_follower({"kind": "Deployment", "spec": {"template": template}}, world.deployment)

@@ -1,4 +1,4 @@
-"""Keep the options of `orchestr8 deploy` in a rollback, and refuse a rollback that is known to break the site.
+"""Keep an application's data and options in a rollback, and refuse a rollback that is known to break the site.
 
 This is done here because kubectl, too, replaces a Deployment's annotations with those of the earlier ReplicaSet.
 """
@@ -8,15 +8,22 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.encoding import codec
+from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.operation import REWIND
 from orchestr8.api.well_known import BROKEN_BY_MIGRATION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.objects import APPLICATION_LABEL, annotations_of
-from orchestr8.applications.rollback import DEPLOY_OPTIONS, keep_deploy_options, rollback_warnings
+from orchestr8.applications.rollback import DEPLOY_OPTIONS, keep_data, keep_deploy_options, rollback_warnings
 from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import ACTING_OPERATION, ACTING_RELEASE
+from orchestr8.master.access.operation_requests import (
+    ACTING_OPERATION,
+    ACTING_RELEASE,
+    check_no_release,
+    unfinished_requests,
+)
 from orchestr8.master.apiserver.admission.context import Admitted
 from orchestr8.master.controllers.workloads.revisions import current_replica_set, revision_number
 from orchestr8.store.view import View
@@ -27,8 +34,17 @@ def with_deploy_options(old: Any, new: Any, identity: Identity, view: View) -> A
     if ACTING_RELEASE in identity.extra or not _is_application_rollback(old, new, view):
         return Admitted(new)
     restored, before = codec.to_builtins(new), codec.to_builtins(old)
-    keep_deploy_options(restored, before)
-    return Admitted(with_metadata(new, annotations=annotations_of(restored)), (*rollback_warnings(restored, before),))
+    operations = identity.extra.get(ACTING_OPERATION, ())
+    if not operations:  # later checks would no longer recognize the revision
+        check_no_release(view, old.metadata.namespace, old.metadata.name)
+    requests = unfinished_requests(view, old.metadata.namespace)
+    if not any(each.name in operations and each.spec.type == REWIND for each in requests):  # it rewinds the claims too
+        keep_data(restored, before)
+    spec, warnings = codec.from_builtins("Deployment", restored).spec, []
+    if PROJECT_LABEL not in old.metadata.labels:
+        keep_deploy_options(restored, before)
+        warnings = rollback_warnings(restored, before)
+    return Admitted(with_metadata(change(new, spec=spec), annotations=annotations_of(restored)), tuple(warnings))
 
 
 def check_suits_data(old: Any, new: Any, identity: Identity, view: View) -> None:
@@ -49,9 +65,9 @@ def check_suits_data(old: Any, new: Any, identity: Identity, view: View) -> None
 
 
 def _is_application_rollback(old: Any, new: Any, view: View) -> bool:
-    if not isinstance(old, Deployment) or old.metadata.labels.get(APPLICATION_LABEL) != old.metadata.name:
+    if not isinstance(old, Deployment) or new.spec.template == old.spec.template:
         return False
-    if new.spec.template == old.spec.template:
+    if old.metadata.labels.get(APPLICATION_LABEL) != old.metadata.name and PROJECT_LABEL not in old.metadata.labels:
         return False
     revision = current_replica_set(new, (each for each in view.owned_by(old.metadata) if isinstance(each, ReplicaSet)))
     return revision is not None and all(

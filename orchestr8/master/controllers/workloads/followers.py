@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from orchestr8.api.encoding import codec
-from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, is_up_to_date, updated_follower
 from orchestr8.applications.objects import Document
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
@@ -26,9 +26,9 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if followed is None or FOLLOWS in followed.obj.metadata.labels:  # a cycle would never settle
         return NOTHING
     follower, deployment = codec.to_builtins(stored.obj), codec.to_builtins(followed.obj)
-    if not _is_rolled_out(deployment) or (updated := updated_follower(follower, deployment)) == follower:
+    if not _is_rolled_out(deployment) or is_up_to_date(follower, deployment):
         return NOTHING
-    return Plan((Update(codec.from_builtins(key.kind, updated)),))
+    return Plan((Update(codec.from_builtins(key.kind, updated_follower(follower, deployment))),))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
