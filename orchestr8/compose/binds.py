@@ -99,6 +99,8 @@ class _Planner:
         is_file = not source.is_writable and self._sources.kinds.get(source.path) == "file"
         for claim, rest in reversed(covering):
             if not claim.is_in_place and (claim.path or not is_file):  # a new volume lacks the project's files
+                if not (claim.path or rest) and self._sources.kinds.get(source.path) == "directory":
+                    self._warn(source, f"the files in {source.key} are not used, because it is the claim {claim.name}")
                 return BindTarget(claim, rest)
         for other in self._all:
             outer = self._targets.get(other.path)

@@ -23,7 +23,7 @@ from orchestr8.cli.from_docker.engine import EngineClient
 from orchestr8.cli.host.firewall.ports import firewall_without_ingress
 from orchestr8.cli.host.firewall.services import INGRESS_PORTS
 from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
-from orchestr8.compose.bind_sources import BindSources
+from orchestr8.compose.bind_sources import BindSources, RecordedBinds
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover
 from orchestr8.compose.from_docker.traefik_config import is_traefik
@@ -56,9 +56,11 @@ class TakeoverSurvey:
         ingress = entrances.ingress_settings(cluster)
         is_selected = (ingress.get("nodeSelector") or {}).items() <= node["metadata"]["labels"].items()
         ports = (ingress.get("httpPort") or HTTP_PORT, ingress.get("httpsPort") or HTTPS_PORT)
+        # The release would mount these claims instead of Docker's directories, which the plan must refuse.
+        apart = [each for each in RecordedBinds.of(objects.of_kinds(CLAIM)).claims if not each.is_in_place]
         self.target = TakeoverTarget(
             namespace=cluster.namespace,
-            sources=BindSources(self.hostname, read_local),
+            sources=BindSources(self.hostname, read_local, recorded=RecordedBinds(apart)),
             proxy_ports=frozenset(ports if is_selected else ()),
             has_ingress=bool(ingress.get("enabled")),
             has_acme=bool((ingress.get("acme") or {}).get("directory")),

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestr8.api.storage.volume import RESTORE_PENDING
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import postgres
@@ -69,15 +70,20 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
     postgres.push_image(cluster)
     setup = f"mkdir -p {PROJECT}/postgres {FILES}; cd {PROJECT}; cat >compose.yaml; echo mine >postgres/note"
     old.run(["sh", "-ec", f"{setup}; chown -R 65534 postgres; echo first >{FILES}/a"], input=forge())
-    (wiki := tmp_path / "wiki").mkdir()
-    neighbour = IDLE | {
-        "volumes": ["./data:/data"],
-        "deploy": {"placement": {"constraints": [f"node.hostname=={new.name}"]}},
-    }
-    (wiki / "compose.yaml").write_text(json.dumps({"services": {"wiki": neighbour}}))
     deploy_on_node(PROJECT)
-    cli(f"deploy {wiki}")
+
+    # The neighbour runs on a plain hostPath, as 0.3.0 deployed it, and is then deployed from a laptop.
+    wiki = json.dumps({"services": {"wiki": IDLE | {"volumes": ["./data:/data"]}}})
+    new.run(["sh", "-ec", "mkdir /root/wiki; cat >/root/wiki/compose.yaml"], input=wiki)
+    convert = [str(ORCHESTR8), "compose", "convert", "--bind-node", new.name, "-n", space.name]
+    converted = new.run(convert, cwd="/root/wiki").stdout
+    (tmp_path / "objects.yaml").write_text(converted)
+    cli(f"apply -f {tmp_path}/objects.yaml")
     inside("wiki", "echo page >/data/page")
+    (tmp_path / "wiki").mkdir()
+    (tmp_path / "wiki/compose.yaml").write_text(wiki)
+    cli(f"deploy {tmp_path}/wiki --name wiki")
+    assert volume_of(space, "wiki-data-dir")["spec"]["local"]["path"] == "/root/wiki/data"
     wiki_pods = pods("wiki")
 
     assert volume_of(space, DATABASE)["spec"]["local"]["path"] == f"{PROJECT}/postgres"
@@ -126,7 +132,8 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
     cli("rollout restart deploy/db")
     until("the pod waits", problems, holds=lambda it: "VolumeDataMissing" in it, seconds=120, step=1)
     assert new.run(["ls", "-A", f"{PROJECT}/postgres"]).stdout == ""
-    cli(f"volume restore {DATABASE} --from latest --yes")
+    # This is how the restore of a whole cluster asks for the data.
+    cluster.kubectl("annotate", "pv", volume_of(space, DATABASE)["metadata"]["name"], f"{RESTORE_PENDING}=true")
     restored = rows()
     assert restored >= before_backup
 

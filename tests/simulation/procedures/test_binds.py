@@ -77,6 +77,8 @@ async def test_service_waits_for_its_directory_and_follows_its_restore(tmp_path,
         assert "hostPath" not in await cluster.run("get deploy/db -o json")
         assert cluster.storage.read(CLAIM)[:3] == ["started"] * 3
         assert "cannot move to the class" in await cluster.fail(f"volume move {CLAIM} --class host-directory")
+        await cluster.run("compose down -v -p shop -n default")
+        assert cluster.storage.read("shop-data-dir")[0] == "upload"
 
 
 async def test_directory_gets_its_claim_once_the_nodes_are_upgraded(tmp_path, autojump_clock, monkeypatch):

@@ -66,6 +66,9 @@ def test_missing_or_empty_path_becomes_a_claim_and_stays_one(tmp_path, node, fil
     # Another checkout has run the project with Docker.
     later = run(tmp_path / "b", services, deploy=False, live=first.objects, files=["data/public/file"])
     assert later.objects == first.objects
+    assert later.warnings == [
+        "services.app.volumes: the files in ./data are not used, because it is the claim shop-data-dir"
+    ]
 
 
 def test_pasted_project_gets_claims():
