@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.manifests import pod
-from tests.vm.cluster import RESTRICTED, Cluster, Object, container
+from tests.vm.cluster import BUSYBOX, RESTRICTED, Cluster, Object, container
 from tests.vm.qemu import until
 from tests.vm.volumes import MOUNTS, run_on, set_backup_target, swap_attack
 
@@ -61,6 +62,29 @@ def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(
     vm.run("orchestr8 volume restore db --from latest --yes")
     assert run_on(cluster, "db", "cat /data/row") == "first"
     cluster.kubectl("delete", "volumesnapshot", "first")
+    vm.run("orchestr8 backup target remove")
+
+
+def test_a_bind_mount_is_paused_for_its_backup_and_restored_in_place(cluster: Cluster) -> None:
+    """The worker's unit must allow the freezer of cgroup v2, and the mount through which a restore writes."""
+    vm, data = cluster.vm, "/srv/counter/data"
+    count = "while :; do echo $$((n += 1)) 1<>a; echo $$n 1<>z; usleep 20000; done"
+    script = f"trap exit TERM; cd /data; [ ! -e z ] || {{ cat a z >found; rm a z; }}; {count}"
+    service = {"image": BUSYBOX, "command": ["sh", "-c", script], "volumes": ["./data:/data"], "network_mode": "none"}
+    vm.run(f"mkdir -p {data} && head -c 16M /dev/urandom >{data}/large")
+    vm.run(f"cat >{data}/../compose.yaml", json.dumps({"services": {"counter": service}}))
+    set_backup_target(cluster, "/srv/bind-backups")
+    vm.run("orchestr8 deploy /srv/counter -n default")
+    inode = vm.run(f"stat -c %i {data}")
+    assert vm.run("orchestr8 volume backup counter-data-dir").endswith("(snapshot)")
+    after_backup = vm.run(f"cat {data}/a")
+    until("the writer continues", lambda: vm.run(f"cat {data}/a") != after_backup)
+
+    vm.run(f"touch {data}/later && orchestr8 volume restore counter-data-dir --from latest --yes")
+    first, last = map(int, until("the writer starts", lambda: vm.attempt(f"cat {data}/found").stdout).split())
+    assert first - last in (0, 1)
+    assert vm.run(f"stat -c %i {data}") == inode and vm.run(f"ls -A {data} | grep -vx '[az]'") == "found\nlarge"
+    assert vm.run(f"find {VOLUMES}/.trash -name later") != ""
     vm.run("orchestr8 backup target remove")
 
 

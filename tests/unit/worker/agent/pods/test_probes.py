@@ -230,3 +230,20 @@ async def test_stalled_worker_does_not_fail_a_probe(autojump_clock, stall_second
         await run_probes(probed, ProbeState(container_id="c"), attempt, states.append, lambda *_: None, totals)
     assert set(totals["Liveness"].results) == {result}
     assert any(each.unhealthy for each in states) == (result == "failed")
+
+
+async def test_container_that_a_backup_has_paused_is_not_probed(autojump_clock: MockClock, monkeypatch) -> None:
+    async def run(probe: Probe, container: Container, container_id: str) -> None:
+        await trio.sleep_forever()
+
+    states = []
+    monkeypatch.setattr("orchestr8.worker.agent.host.volumes.freezer._paused", paused := {"1"})
+    probes = ContainerProbes(run, lambda _, state: states.append(state), lambda *_: None)
+    async with trio.open_nursery() as nursery:
+        probes.follow({"1": container(liveness_probe=Probe(period_seconds=1))}, PodStatus(), nursery)
+        await trio.sleep(30)
+        assert not states[-1].unhealthy
+        paused.clear()
+        await trio.sleep(30)
+        assert states[-1].unhealthy
+        probes.follow({}, PodStatus(), nursery)
