@@ -8,7 +8,7 @@ import itertools
 import trio
 
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed
 
 
 class FakeTrash:
@@ -16,6 +16,7 @@ class FakeTrash:
         self.kept: dict[str, tuple[TrashEntry, bytes]] = {}
         self.ages: dict[str, float] = {}
         self.pinned: set[str] = set()
+        self.measured: dict[str, TrashContents] = {}
         self.now = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
         self.numbers = itertools.count(1)
 
@@ -47,6 +48,10 @@ class FakeTrash:
 
     async def size_bytes(self, entry_id: str) -> int:
         return len(self.kept[entry_id][1])
+
+    async def contents(self, entry_id: str) -> TrashContents:
+        entry, data = self.kept[entry_id]
+        return self.measured.get(entry_id) or TrashContents(size_bytes=len(data), inodes=1, changed_at=entry.trashed_at)
 
     async def occupies(self, entry_id: str, directory: str) -> bool:
         return directory != "/elsewhere"

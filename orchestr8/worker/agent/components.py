@@ -193,7 +193,7 @@ class NodeComponents:
             core.allocatable,
             collect=lambda short: self.disk.relieve_pressure(short),
             on_change=self._on_pressure_change,
-            evict_trash=self.trash.evict_oldest,
+            trash=self.trash,
         )
         self.disk: DiskReclaimer = DiskReclaimer(
             context,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -131,10 +132,11 @@ def small_disk(cluster: Cluster) -> Iterator[Host]:
     w2 = cluster.lab["w2"]
     cluster.kill("w2", "worker")
     mount = "mkdir -p /run/small && mount -t tmpfs -o size=100m small /run/small"
-    # Earlier tests may have left more data in the trash than fits, so the persistent volumes stay where they are.
+    # Earlier tests may have left more data than fits, so the persistent volumes stay where they are. The trash is new.
     copy = f"find {STATE} -mindepth 1 -maxdepth 1 ! -name volumes -exec cp -at /run/small {{}} +"
     volumes = f"mkdir -p {STATE}/volumes /run/small/volumes && mount --bind {STATE}/volumes /run/small/volumes"
-    w2.run(["sh", "-c", f"{mount} && {copy} && {volumes} && mount --rbind /run/small {STATE}"])
+    trash = "cd /run/small && mkdir -p trash volumes/.trash && mount --bind trash volumes/.trash"
+    w2.run(["sh", "-c", f"{mount} && {copy} && {volumes} && {trash} && mount --rbind /run/small {STATE}"])
     cluster.start_worker("w2")
     cluster.wait_nodes()
     yield w2
@@ -153,6 +155,15 @@ def test_disk_pressure_evicts_the_largest_writer_and_recovers_quickly(
         script = f"dd if=/dev/zero of=/scratch/data bs=1M count={megabytes}; sleep 1000"
         return pod(name, container(script, volumeMounts=AT_SCRATCH), nodeName="w2", **SCRATCH)
 
+    only_copy = f"{STATE}/volumes/.trash/trash-0000cafe"
+    entry = {
+        "id": "trash-0000cafe",
+        "origin": {"volume": "v", "reason": "deleted"},
+        "trashedAt": "2026-01-01T00:00:00Z",
+    }
+    plant = f"mkdir -p {only_copy}/files-1 && echo only copy > {only_copy}/files-1/file"
+    small_disk.run(["sh", "-c", f"{plant} && echo '{json.dumps(entry)}' > {only_copy}/entry.json"])
+    assert "trash-0000cafe" in cluster.cli("volume", "list", "--deleted")
     here.create(writes("tidy", 5))
     here.pod_when("tidy", "runs", is_live)
     here.create(writes("untidy", 200))  # fills the disk
@@ -174,6 +185,7 @@ def test_disk_pressure_evicts_the_largest_writer_and_recovers_quickly(
     assert "w2 had more free disk space" in cluster.cli("why", "next", "-n", here.name)
     here.pod_when("next", "runs within a minute", is_live, seconds=60)
     assert is_live(here.get("Pod", "tidy"))
+    assert small_disk.run(["cat", f"{only_copy}/files-1/file"]).stdout == "only copy\n"
     for name in ("tidy", "untidy", "next"):
         here.delete("Pod", name)
     gone(here, "tidy", "untidy", "next")

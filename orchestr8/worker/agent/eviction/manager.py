@@ -1,7 +1,8 @@
 """Node-pressure eviction: measures the host, sets the pressure conditions, and evicts pods when necessary.
 
-Each measurement shows the effect of the previous action. Under disk pressure, node/disk_space.py frees what it can, and
-then the oldest entries of the volume trash go. Pods are then evicted one at a time, each after the previous is gone.
+Each measurement shows the effect of the previous action. Under disk pressure, node/disk_space.py first frees what can
+be made again. Then go the pods that fill the disk, the trash that has a full copy elsewhere, other large pods, and last
+the trash that has none (trash_choice.py). Pods are evicted one at a time, each after the previous is gone.
 thresholds.py decides which resource is low, and ranking.py picks the pod.
 Source: Kubernetes, "Node-pressure Eviction".
 """
@@ -43,11 +44,13 @@ from orchestr8.worker.agent.host.base import HostMeasurement
 from orchestr8.worker.agent.pods import sync
 from orchestr8.worker.agent.pods.observed import EVICTED
 from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.agent.storage.trash_keeper import TrashKeeper
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 
 CHECK_SECONDS = 2.0
 GONE_SECONDS = 30.0  # how long to wait for an evicted pod's cleanup before considering the next pod
 COLLECT_SECONDS = 30.0  # pause after finding nothing to free on a disk, unless it keeps filling
+ONLY_COPY_SECONDS = 60.0  # how long nothing else must have been left to free before data is lost for good
 
 
 class EvictionManager:
@@ -55,7 +58,6 @@ class EvictionManager:
 
     ``allocatable()`` returns the node's allocatable resources. ``collect(shortage)`` returns whether it has freed disk
     space. ``on_change`` is called when the pressure conditions change, and when ``low_disk`` is set or cleared.
-    ``evict_trash(directory)`` deletes one trash entry on that directory's file system and returns whether it did.
     """
 
     def __init__(
@@ -64,13 +66,13 @@ class EvictionManager:
         allocatable: Callable[[], Mapping[str, str]],
         collect: Callable[[Shortage], Awaitable[bool]],
         on_change: Callable[[], None],
-        evict_trash: Callable[[str], Awaitable[bool]] | None = None,
+        trash: TrashKeeper,
     ) -> None:
         self._context = context
         self._allocatable = allocatable
         self._collect = collect
         self._on_change = on_change
-        self._evict_trash = evict_trash
+        self._trash = trash
         self._pressure: Pressure = NO_PRESSURE
         self._configured: NodeSettings | None = None  # the settings that the next two values were derived from
         self._thresholds: tuple[Threshold, ...] = ()
@@ -79,6 +81,7 @@ class EvictionManager:
         self.low_disk: Shortage | None = None
         self.smallest_disk_bytes = context.facts.storage_bytes
         self._retries: dict[str, tuple[float, int]] = {}  # by signal: the time, or else the level, that ends a pause
+        self._stuck_since: dict[str, float] = {}  # by signal: since when only an only copy of data is left to free
 
     @property
     def conditions(self) -> frozenset[str]:
@@ -103,9 +106,12 @@ class EvictionManager:
         while True:
             await self._locate_image_directory()
             await self.measure()
+            signals = {each.threshold.signal for each in self._pressure.shortages}
+            self._stuck_since = {signal: since for signal, since in self._stuck_since.items() if signal in signals}
             for short in self._pressure.shortages:
                 try:
                     if await self._reclaim(short, tasks):
+                        self._stuck_since.clear()
                         break
                 except (RuntimeUnavailable, RuntimeFailed) as error:
                     get_logger().warning("failed to reclaim resources", why=error.message)
@@ -163,22 +169,38 @@ class EvictionManager:
             return False
         message = f"Attempting to reclaim {threshold.resource}"
         self._context.outbox.node_warning(self._context.settings.node_name, "EvictionThresholdMet", message)
-        if threshold.condition == DISK and (await self._collect(short) or await self._free_trash(short)):
+        is_disk = threshold.condition == DISK
+        if is_disk and await self._collect(short):
             return True
         candidates = ranking.worth_evicting(short, await self._candidates(short, tasks))
+        if is_disk and (redundant := await self._trash.find_redundant(self.directory_of(short))):
+            culprits = [each for each in candidates if ranking.fills_disk(short, each)]
+            if await self._evict_first(short, culprits, tasks) or await self._trash.evict(redundant):
+                return True
+        if await self._evict_first(short, candidates, tasks) or (is_disk and await self._evict_only_copy(short)):
+            return True
+        get_logger().warning("no pod is worth evicting", resource=threshold.resource)
+        if is_disk:
+            retry_below = short.level.available - ranking.meaningful_amount(short)
+            self._retries[threshold.signal] = (now + COLLECT_SECONDS, retry_below)
+        return False
+
+    async def _evict_only_copy(self, short: Shortage) -> bool:
+        """Wait first, so that an evicted pod's files are gone, and a pod that keeps writing has become a candidate."""
+        now = self._context.clock.monotonic_seconds()
+        if now - self._stuck_since.setdefault(short.threshold.signal, now) < ONLY_COPY_SECONDS:
+            return False
+        entry = await self._trash.find_only_copy(self.directory_of(short), short)
+        return entry is not None and await self._trash.evict(entry)
+
+    async def _evict_first(self, short: Shortage, candidates: list[Candidate], tasks: Mapping[str, PodTask]) -> bool:
+        threshold = short.threshold
         for candidate in ranking.ranked(threshold.condition, candidates):
             task = tasks.get(candidate.uid)
             if task is not None and await self._evict(short, candidate, task):
                 self._context.timings.evictions[threshold.signal] += 1
                 return True
-        get_logger().warning("no pod is worth evicting", resource=threshold.resource)
-        if threshold.condition == DISK:
-            retry_below = short.level.available - ranking.meaningful_amount(short)
-            self._retries[threshold.signal] = (now + COLLECT_SECONDS, retry_below)
         return False
-
-    async def _free_trash(self, short: Shortage) -> bool:
-        return self._evict_trash is not None and await self._evict_trash(self.directory_of(short))
 
     async def _evict(self, short: Shortage, candidate: Candidate, task: PodTask) -> bool:
         """Evict a pod and wait, with a timeout, until it is gone. Return False if it was already terminating."""

@@ -64,11 +64,21 @@ def worth_evicting(short: Shortage, candidates: Iterable[Candidate]) -> list[Can
     others = [each for each in candidates if not is_proxy(each.pod, each.pod.spec.containers[0])]
     if short.threshold.condition != DISK:
         return others
-    unit = _ENTRY_BYTES if short.threshold.resource == "inodes" else 1
+    unit = _unit(short)
     large = [each for each in others if each.total // unit >= meaningful_amount(short)]
     if sum(each.total for each in large) // unit >= short.threshold.missing(short.level, reclaiming=False):
         return large
     return [each for each in large if each.total // unit >= short.level.available]
+
+
+def fills_disk(short: Shortage, candidate: Candidate) -> bool:
+    """Return whether a pod holds more, beyond its request, than the node keeps free."""
+    excess = candidate.total - requested(candidate.pod, DISK)
+    return excess // _unit(short) >= short.threshold.wanted(short.level.total)
+
+
+def _unit(short: Shortage) -> int:
+    return _ENTRY_BYTES if short.threshold.resource == "inodes" else 1
 
 
 def meaningful_amount(short: Shortage) -> int:

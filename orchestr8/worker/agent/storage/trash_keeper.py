@@ -31,7 +31,9 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream
 from orchestr8.rpc.methods.volumes import TRASH_EXPIRE, TRASH_LIST, TRASH_PURGE
 from orchestr8.rpc.service import RpcService
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
+from orchestr8.worker.agent.eviction.thresholds import Shortage
+from orchestr8.worker.agent.eviction.trash_choice import choose_only_copy, has_moved, is_backed_up
+from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed, VolumeHost
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.storage.transfer import reporting_failures
 
@@ -45,6 +47,7 @@ class TrashKeeper:
         self._node = node
         self._outbox = outbox
         self._settings = settings
+        self._contents: dict[str, TrashContents] = {}
         self.service = RpcService(
             TRASH_LIST.streamed_by(self._list),
             TRASH_PURGE.answered_by(self._purge),
@@ -61,19 +64,45 @@ class TrashKeeper:
                 get_logger().error("failed to read the volume trash", why=error.message)
             await trio.sleep(TRASH_CHECK_SECONDS)
 
-    async def evict_oldest(self, directory: str) -> bool:
-        """Delete the oldest entry that is not pinned, and return whether there was one.
+    async def find_redundant(self, directory: str) -> TrashEntry | None:
+        """Return the oldest entry whose data also exists in full elsewhere.
 
         ``directory`` is on the file system that is full, or "" for the node's own. Entries elsewhere are left alone.
         """
+        for entry in await self._evictable(directory):
+            origin = entry.origin
+            if has_moved(origin) or (origin.backups is not None and is_backed_up(origin, await self._measure(entry))):
+                return entry
+        return None
+
+    async def find_only_copy(self, directory: str, short: Shortage) -> TrashEntry | None:
+        """Return the next entry that must go to end the shortage, if the trash can end it."""
+        entries = await self._evictable(directory)
+        return choose_only_copy(short, [(each, await self._measure(each)) for each in entries])
+
+    async def evict(self, entry: TrashEntry) -> bool:
+        return await self._delete(entry, is_evicted=True)
+
+    async def _evictable(self, directory: str) -> list[TrashEntry]:
+        """Return the entries on the directory's file system that are not pinned, oldest first."""
         try:
-            for item in await self._items(await self._trash.entries()):
-                is_eligible = not item.is_pinned and await self._trash.occupies(item.entry.id, directory)
-                if is_eligible and await self._delete(item.entry, is_evicted=True):
-                    return True
+            items = await self._items(await self._trash.entries())
+            unpinned = [each.entry for each in items if not each.is_pinned]
+            self._contents = {each.id: self._contents[each.id] for each in unpinned if each.id in self._contents}
+            return [each for each in unpinned if await self._trash.occupies(each.id, directory)]
         except VolumeFailed as error:
             get_logger().error("failed to read the volume trash", why=error.message)
-        return False
+            return []
+
+    async def _measure(self, entry: TrashEntry) -> TrashContents:
+        """An entry never changes, so it is read once. One that cannot be read is not known to be worth deleting."""
+        if entry.id not in self._contents:
+            try:
+                self._contents[entry.id] = await self._trash.contents(entry.id)
+            except VolumeFailed as error:
+                get_logger().error("failed to measure a trash entry", entry=entry.id, why=error.message)
+                return TrashContents(size_bytes=0, inodes=0, changed_at=None)
+        return self._contents[entry.id]
 
     async def _expire(self, present: set[str]) -> set[str]:
         items = await self._items(await self._trash.entries())

@@ -7,6 +7,7 @@ named after its PersistentVolume. Backups and moves transfer a tar of the direct
 
 from __future__ import annotations
 
+import datetime as dt
 import contextlib
 import errno
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
@@ -99,6 +100,14 @@ class FrozenFiles(msgspec.Struct, frozen=True, kw_only=True):
     is_snapshot: bool = False
 
 
+class TrashContents(msgspec.Struct, frozen=True, kw_only=True):
+    """What a trash entry holds at least. ``changed_at`` is its last write, or None if not every file was seen."""
+
+    size_bytes: int
+    inodes: int
+    changed_at: dt.datetime | None
+
+
 class VolumeTrash(Protocol):
     """The deleted and replaced data on this node."""
 
@@ -121,6 +130,10 @@ class VolumeTrash(Protocol):
         ...
 
     async def size_bytes(self, entry_id: str) -> int: ...
+
+    async def contents(self, entry_id: str) -> TrashContents:
+        """Raises VolumeFailed."""
+        ...
 
     async def occupies(self, entry_id: str, directory: str) -> bool:
         """Return whether the entry uses the file system of ``directory``, or of the worker's state if it is ""."""

@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import itertools
 import os
 import re
 import secrets
+import stat
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -26,15 +28,18 @@ from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.clock import order_after
+from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.descriptors import closing_fd
-from orchestr8.util.trees import disk_bytes, remove_tree
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.util.trees import BLOCK_BYTES, disk_bytes, remove_tree
+from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.drbd.copy import retire
 
 T = TypeVar("T")
 _DESCRIPTION, _PURGING, _AGE = "entry.json", "purging-", "age"
 _ID = re.compile(r"trash-[0-9a-f]{8}")
+_FILES_MAX = 1_000_000  # no pod is evicted while an entry is measured
+_YEAR_9000 = 2.2e11  # a pod can set a modification time that no datetime can hold
 
 
 class TrashDirectory:
@@ -132,6 +137,23 @@ class TrashDirectory:
         except VolumeFailed:  # it was purged or restored meanwhile
             return 0
 
+    def contents(self, entry_id: str) -> TrashContents:
+        """Use the change times, which a pod cannot set back. That of the top directory only shows the move here."""
+        with ConfinedDirectory(self.generation(entry_id)) as tree:
+            blocks, inodes, changed_at = 0.0, 0.0, os.fstat(tree.descriptor).st_mtime
+            entries = tree.walk()
+            for entry in itertools.islice(entries, _FILES_MAX):
+                status = entry.status()
+                share = 1 if stat.S_ISDIR(status.st_mode) else 1 / max(status.st_nlink, 1)
+                blocks, inodes = blocks + status.st_blocks * share, inodes + share
+                changed_at = max(changed_at, status.st_ctime)
+            is_complete = next(entries, None) is None and changed_at < _YEAR_9000
+        return TrashContents(
+            size_bytes=round(blocks) * BLOCK_BYTES,
+            inodes=round(inodes),
+            changed_at=dt.datetime.fromtimestamp(max(changed_at, 0), dt.UTC) if is_complete else None,
+        )
+
     def occupies(self, entry_id: str, directory: str) -> bool:
         generation = self.generation(entry_id)
         if is_disk(generation) and not any(generation.glob("*.img")):  # it is on a logical volume
@@ -165,6 +187,9 @@ class LinuxTrash:
 
     async def size_bytes(self, entry_id: str) -> int:
         return await _in_thread(self._directory.size_bytes, entry_id)
+
+    async def contents(self, entry_id: str) -> TrashContents:
+        return await _in_thread(self._directory.contents, entry_id)
 
     async def occupies(self, entry_id: str, directory: str) -> bool:
         return await _in_thread(self._directory.occupies, entry_id, directory)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import itertools
+from typing import Any
 
 import pytest
 import trio
@@ -15,10 +17,12 @@ from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import ResourceRequirements
-from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.worker.agent.eviction.manager import CHECK_SECONDS
+from orchestr8.api.storage.backup_status import CompletedBackup, VolumeBackupStatus
+from orchestr8.api.storage.trash_entry import DELETED, MOVED, TrashOrigin
+from orchestr8.worker.agent.eviction.manager import CHECK_SECONDS, ONLY_COPY_SECONDS
 from orchestr8.worker.agent.eviction.ranking import Candidate, worth_evicting
 from orchestr8.worker.agent.eviction.thresholds import Shortage, SignalLevel, Threshold
+from orchestr8.worker.agent.host.volumes.base import TrashContents
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.fakes.host import GIB
 from tests.support.agent.world import World, container, pod, world
@@ -236,21 +240,69 @@ async def test_unused_images_are_removed_before_the_trash_and_pods(autojump_cloc
         assert w.cluster.phase("uid-writer") == "Running"
 
 
-async def test_the_trash_is_emptied_before_pods_are_evicted(autojump_clock: MockClock) -> None:
+def add_to_trash(w: World, name: str, size: int, *, backup_hours: int | None = None, reason: str = DELETED) -> None:
+    """Add data whose backup, if any, began ``backup_hours`` after its last write."""
+    trash, origin = w.host.volumes.trash, TrashOrigin(volume=name, reason=reason)
+    if backup_hours is not None:
+        last = CompletedBackup(id="b", at=trash.now + dt.timedelta(hours=backup_hours))
+        origin = replace(origin, last_backup_at=last.at, backups=VolumeBackupStatus(last=last))
+    trash.add(b"", origin)
+    trash.measured[next(reversed(trash.kept))] = TrashContents(size_bytes=size, inodes=1, changed_at=trash.now)
+
+
+@pytest.mark.parametrize(
+    ("written", "trashed", "lost"),
+    [
+        pytest.param(47 * GIB, {"size": 9}, {"writer"}, id="the writer before a small only copy"),
+        pytest.param(47 * GIB, {"size": 20 * GIB}, {"writer"}, id="the writer before a large only copy"),
+        pytest.param(47 * GIB, {"size": 20 * GIB, "backup_hours": 1}, {"writer"}, id="the writer before a backup"),
+        pytest.param(2 * GIB, {"size": 20 * GIB, "backup_hours": 1}, {"data"}, id="a backup before an innocent pod"),
+        pytest.param(2 * GIB, {"size": 20 * GIB, "reason": MOVED}, {"data"}, id="a moved copy before an innocent pod"),
+        pytest.param(2 * GIB, {"size": 20 * GIB, "backup_hours": -1}, {"writer"}, id="an outdated backup is no copy"),
+        pytest.param(MIB, {"size": 20 * GIB}, {"data"}, id="an only copy if nothing else helps"),
+        pytest.param(MIB, {"size": 9}, set(), id="no only copy that does not help"),
+    ],
+)
+async def test_order_of_pods_and_trash_under_disk_pressure(
+    autojump_clock: MockClock, written: int, trashed: dict[str, Any], lost: set[str]
+) -> None:
+    async with world() as w:
+        for name in ("site", "writer"):
+            w.cluster.put(pod(name))
+        await running(w, "site", "writer")
+        w.runtime.stats.written = {"uid-site": MIB, "uid-writer": written}
+        add_to_trash(w, "data", **trashed)
+
+        def losses() -> set[str]:
+            evicted = {name for name in ("site", "writer") if w.cluster.phase(f"uid-{name}") != "Running"}
+            return evicted if w.host.volumes.trash.kept else {"data", *evicted}
+
+        plenty, w.host.storage_available_bytes = w.host.storage_available_bytes, 9 * GIB
+        with trio.move_on_after(5 * ONLY_COPY_SECONDS):
+            while not losses():  # noqa: ASYNC110 - a purge is not a change of the cluster
+                await trio.sleep(0.1)
+        w.host.storage_available_bytes = plenty
+        await trio.sleep(5 * ONLY_COPY_SECONDS)
+        assert losses() == lost
+        assert ("VolumeTrashEvicted" in [reason for reason, _ in w.cluster.events]) == ("data" in lost)
+
+
+async def test_only_copy_outlasts_a_writer_that_starts_small_and_whose_files_go_slowly(
+    autojump_clock: MockClock,
+) -> None:
     async with world() as w:
         w.cluster.put(pod("writer"))
         await running(w, "writer")
-        w.runtime.stats.written = {"uid-writer": 20 * GIB}
-        trash = w.host.volumes.trash
-        for name in ("older", "newer"):
-            trash.add(b"", TrashOrigin(volume=name, reason=DELETED))
-        plenty, w.host.storage_available_bytes = w.host.storage_available_bytes, 3 * GIB
-        await w.cluster.until(lambda: len(trash.kept) < 2)
+        add_to_trash(w, "data", 20 * GIB)
+        w.runtime.stats.written = {"uid-writer": MIB}
+        plenty, w.host.storage_available_bytes = w.host.storage_available_bytes, 9 * GIB
+        await trio.sleep(ONLY_COPY_SECONDS - 10)
+        w.runtime.stats.written, w.host.storage_available_bytes = {"uid-writer": 5 * GIB}, 6 * GIB
+        await w.cluster.until(lambda: w.cluster.phase("uid-writer") == "Failed")
+        await trio.sleep(ONLY_COPY_SECONDS - 10)
         w.host.storage_available_bytes = plenty
-        await trio.sleep(60)
-        assert [entry.origin.volume for entry in await trash.entries()] == ["newer"]
-        assert w.cluster.phase("uid-writer") == "Running"
-        assert "VolumeTrashEvicted" in [reason for reason, _ in w.cluster.events]
+        await trio.sleep(5 * ONLY_COPY_SECONDS)
+        assert len(w.host.volumes.trash.kept) == 1
 
 
 async def test_space_that_another_process_frees_does_not_postpone_eviction(

@@ -1,4 +1,5 @@
 import datetime as dt
+import os
 
 import msgspec
 import pytest
@@ -44,6 +45,19 @@ def test_an_entry_on_a_logical_volume_does_not_occupy_the_disk(tmp_path):
     assert not trash.occupies(entry, str(tmp_path))
     (trash.generation(entry) / "1.img").touch()
     assert trash.occupies(entry, str(tmp_path))
+
+
+def test_contents_count_each_inode_once_and_see_through_a_backdated_file(tmp_path):
+    (files := tmp_path / "files-1").mkdir()
+    (files / "file").write_bytes(os.urandom(1 << 20))
+    os.link(files / "file", files / "link")
+    for each in (files / "file", files):
+        os.utime(each, (0, 0))
+    written_at = dt.datetime.fromtimestamp((files / "file").stat().st_ctime, dt.UTC)
+    trash = TrashDirectory(tmp_path / ".trash")
+    trash.add(files, TrashOrigin(volume="v", reason=DELETED))
+    contents = trash.contents(trash.entries()[0].id)
+    assert (contents.size_bytes >> 20, contents.inodes, contents.changed_at) == (1, 1, written_at)
 
 
 def test_a_purge_that_cannot_free_the_space_is_retried_at_the_next_start(tmp_path):
