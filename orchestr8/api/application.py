@@ -16,6 +16,7 @@ API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
 DEFINITION = f"{PLURAL}.{GROUP}"
 FINALIZER = f"{GROUP}/delete-objects"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
+NO_DATA, BACKED_UP, PARTLY_BACKED_UP, NOT_BACKED_UP = "no data", "backed up", "partly backed up", "not backed up"
 UPDATE_CAUSE = "automatic update of"  # starts the change cause of a release that a new digest has caused
 UPDATE_SECONDS_MAX = 365 * 86_400
 _Seconds = Annotated[int, msgspec.Meta(ge=0, le=UPDATE_SECONDS_MAX)]
@@ -159,6 +160,7 @@ class ApplicationStatus(_Fields, frozen=True):
     """``workloads`` are written as deployment/NAME, with the main one first. ``claims`` include those of databases.
 
     ``version`` is the commit or image that runs. ``last_backup`` is the oldest of the claims' newest backups.
+    ``data`` says whether there is any data and how much of it is backed up, and ``unprotected`` describes the rest.
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``updater`` is the encrypted user as whom new digests are released.
@@ -173,6 +175,8 @@ class ApplicationStatus(_Fields, frozen=True):
     current_release: ReleaseSummary | None = None
     last_good_release: ReleaseSummary | None = None
     last_backup: dt.datetime | None = None
+    data: str = ""
+    unprotected: tuple[str, ...] = ()
     workloads: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     databases: tuple[str, ...] = ()

@@ -47,9 +47,19 @@ _DESCRIPTIONS = {
     "status.currentRelease": "The latest release. If an edit has started it, it has that edit's generation.",
     "status.lastGoodRelease": "The latest release that has succeeded.",
     "status.update": "The tags whose new digest is waiting for its release.",
-    "status.lastBackup": "The oldest of the claims' newest backups. It is missing if a claim has no backup.",
+    "status.lastBackup": "The oldest of the claims' newest backups. It is missing if data lacks a backup, unless "
+    "that data is excluded or temporary.",
+    "status.data": "One of: no data, backed up, partly backed up, not backed up.",
+    "status.unprotected": "The data that no backup holds, with the reasons.",
 }
-_COLUMNS = {"URL": "urls[0]", "Version": "version", "Health": "health", "Last Backup": "lastBackup", "Update": "update"}
+_COLUMNS = {
+    "URL": "urls[0]",
+    "Version": "version",
+    "Health": "health",
+    "Data": "data",
+    "Last Backup": "lastBackup",
+    "Update": "update",
+}
 
 
 def application_definition() -> CustomResourceDefinition:

@@ -15,7 +15,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
     _, _, spec, status = LiveApplication.parse(document)
     commands = {f"deployment/{each.name}": shlex.join(each.command) for each in spec.workers}
     commands |= {f"cronjob/{each.name}": f"{shlex.join(each.command)} ({each.schedule})" for each in spec.cron_jobs}
-    backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else "none"
+    backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else status.data or "none"
     sections: dict[str, Iterable[str]] = {
         "Health": [status.health or "unknown", status.message],
         "URLs": status.urls,
@@ -32,7 +32,8 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Volumes": (f"{each.path} {each.size}".strip() for each in spec.volumes),
         "Databases": status.databases,
         "Claims": status.claims,
-        "Backup": [backup] if status.claims else (),
+        "Backup": [backup],
+        "No backup": status.unprotected,
     }
     for title, texts in sections.items():
         for number, line in enumerate(line for text in texts for line in text.splitlines()):

@@ -27,6 +27,7 @@ from orchestr8.cli.objects.files import read_text
 from orchestr8.errors import BadRequest
 from orchestr8.master.cluster_backups import recovery
 from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.trees import temporary_directory
@@ -113,6 +114,9 @@ class RestoreSource:
                     _warn(f"this state records no backup of the claim {claim.namespace}/{claim.name}")
         elif starts and self._volumes:
             _warn("this backup has no backup target, so the data of volumes returns only with their nodes")
+        for each in all_unprotected(state.view()):
+            if not each.awaits_backup:
+                _warn(f"not restored: {each.describe_in_cluster()}")
         recovery.await_hosts(state, now, assume_down=with_volumes or starts)
 
     def print_volume_advice(self) -> None:

@@ -15,6 +15,7 @@ from urllib.parse import quote
 from orchestr8.api.cluster.node import AWAITS_HOST
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
+from orchestr8.api.storage.unprotected_data import UnprotectedData, unprotected_in
 from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
 from orchestr8.cli.builds.distribution import IMAGES_PATH
 from orchestr8.cli.cluster import Cluster
@@ -23,6 +24,8 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.host.restore_report import SiteOwner, check_host_data, print_not_restored, print_outcome
+from orchestr8.compose.membership import application_of
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
 
 Document = dict[str, Any]
@@ -32,6 +35,7 @@ _STALL_SECONDS = 300.0
 _LOST_SECONDS = 30.0  # replaces _STALL_SECONDS if waiting cannot help
 _ABSENT_SECONDS = 120.0  # as long as a volume waits for its own node
 _TRIES = 5
+_STATUS_PATH = "/orchestr8/v1/status"
 _REPLACEABLE_OWNERS = ("ReplicaSet", "ReplicationController", "Job")  # two pods of a StatefulSet could share a disk
 _HINT = "fix the problems above; the restore continues by itself, and repeating this command waits for it again"
 
@@ -60,8 +64,9 @@ def wait_until_serving(cluster: Cluster) -> None:
                 delays = [*_data_delays(cluster, production), *_image_delays(cluster, copies)]
                 delays += _workload_delays(cluster, production)
                 delays += _missing_claims(cluster, production) if delays else ()
-                sites = {} if delays else dict(_check_sites(cluster, production))
-                delays += [_Delay(f"{url} is not served: {problem}") for url, problem in sites.items() if problem]
+                sites = [] if delays else list(_check_sites(cluster, production))
+                delays += [_Delay(f"{url} is not served: {problem}") for url, _, problem in sites if problem]
+                left_out = [] if delays else _left_out(cluster.api.get(_STATUS_PATH), copies)
             except (Unavailable, DeadlineExceeded):
                 delays = [_Delay("no master is reachable")]
             if not delays:
@@ -71,17 +76,22 @@ def wait_until_serving(cluster: Cluster) -> None:
             seen.update(delays)
             delays.sort(key=lambda each: not each.is_lost)
             if now - changed_at >= (_LOST_SECONDS if delays[0].is_lost else _STALL_SECONDS):
-                print_reported_problems(cluster.api.get("/orchestr8/v1/status"))
+                print_reported_problems(status := cluster.api.get(_STATUS_PATH))
+                print_not_restored(_left_out(status, copies))
                 raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
             progress.update(delays[0].text)
             time.sleep(_POLL_SECONDS)
-    echo("the restore is complete, and the workloads are running")
-    for url in sites:
-        echo(f"serving {url}")
+    print_outcome({url: owner for url, owner, _ in sites}, left_out)
     if copies:
         echo(_describe_copies(copies))
     if absent := _absent_nodes(cluster):
         output.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
+    check_host_data(left_out)
+
+
+def _left_out(status: Document, copies: Collection[str]) -> list[UnprotectedData]:
+    """Return the data that the backups never hold. Any other claim keeps its pods waiting until it has its data."""
+    return [each for each in unprotected_in(status) if not each.awaits_backup and each.namespace not in copies]
 
 
 def _list(cluster: Cluster, plural: str, **query: str) -> list[Document]:
@@ -174,18 +184,18 @@ def _workload_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[
             yield _Delay(f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']} has no ready pod")
 
 
-def _check_sites(cluster: Cluster, namespaces: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield the URL of each host name that the built-in proxy serves, and why it does not respond or ""."""
+def _check_sites(cluster: Cluster, namespaces: Collection[str]) -> Iterator[tuple[str, SiteOwner, str]]:
+    """Yield the URL of each host name that the built-in proxy serves, its owner, and why it does not respond or ""."""
     hosts = {
-        (ingress["metadata"]["namespace"], rule["host"])
+        (ingress["metadata"]["namespace"], rule["host"]): application_of(ingress["metadata"].get("labels") or {})
         for ingress in _list(cluster, "ingresses")
         if ingress["metadata"]["namespace"] in namespaces
         for rule in ingress["spec"].get("rules") or ()
         if rule.get("host") and not rule["host"].startswith("*")
     }
-    for namespace, host in sorted(hosts):
+    for (namespace, host), application in sorted(hosts.items()):
         report = cluster.api.get(f"/orchestr8/v1/ingress-hosts/{quote(namespace)}/{quote(host)}")
         if report["enabled"] and report["problems"] and not report["taken"]:
             problem = site_problem(report)
             if problem or report["issuer"]:
-                yield report["url"], problem
+                yield report["url"], SiteOwner(namespace, application), problem

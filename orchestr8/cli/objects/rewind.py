@@ -41,15 +41,26 @@ def rewind(cluster: Cluster, name: str, to: str, *, dry_run: bool, yes: bool) ->
         confirm(f"Rewind app/{name}?")
     path = f"/orchestr8/v1/{_route(cluster, name)}"
     run_with_progress(cluster, path, {"to": to, "token": plan["token"]}, "restored")
-    echo(f"app/{name} rewound to {local_time(plan['at'])}")
+    echo(sanitized(_describe_result(name, plan)))
+
+
+def _describe_result(name: str, plan: Document) -> str:
+    """Give the time of each part that has its own. The operation has already named the data that did not go back."""
+    at = local_time(plan["at"])
+    others = [f"claim {each['claim']} to {time}" for each in plan["data"] if (time := local_time(each["at"])) != at]
+    parts = ", ".join([f"its objects to {at}", *others])
+    if plan.get("kept"):
+        return f"app/{name} went back only in part: {parts}"
+    return f"app/{name} rewound: {parts}" if others else f"app/{name} rewound to {at}"
 
 
 def _describe_plan(name: str, namespace: str, plan: Document) -> Iterator[str]:
-    yield f"app/{name} returns to {format_time(plan['at'])}."
+    yield f"The objects of app/{name} return to {format_time(plan['at'])}."
     yield from (f"  {each}" for each in plan["changes"] or ["No object changes."])
     for each in plan["data"]:
         since = local_time(each["at"])
         yield f"Claim {each['claim']} is restored from {each['origin']}. Its writes since {since} are set aside."
+    yield from plan.get("kept", ())
     yield f"Requests are held for up to a minute while these restart: {', '.join(plan['restarted']) or 'none'}."
     if plan["pausesBranch"]:
         yield f"Pushes are not released until you run: orchestr8 source sync {name} -n {namespace}"

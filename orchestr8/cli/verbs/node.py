@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.storage.unprotected_data import unprotected_in
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
@@ -31,6 +32,7 @@ from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_node_data, hostname_of
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown
 from orchestr8.util.retries import Attempts
+from orchestr8.util.terminal_text import sanitized
 
 TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
 _MAX_ATTEMPTS = 10
@@ -115,7 +117,7 @@ Examples:
 """
 )
 @_name
-@click.option("--force", is_flag=True, help="Abandon unmanaged pods, emptyDir volumes and local volume claims.")
+@click.option("--force", is_flag=True, help="Abandon unmanaged pods, and the data in volumes and host paths.")
 @_timeout
 @ignored_yes_option
 @with_cluster
@@ -156,6 +158,7 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
     announce_node_data(
         cluster, hostname_of(document), f"stays on {item.name}, out of the cluster's reach once it is removed"
     )
+    _check_host_data(cluster, document, force)
     copies = [each for each in list_replicated_volumes(cluster) if item.name in each.record.nodes]
     surviving = {each.label for each in copies if each.survives_without(item.name)}
     if not force and (claims := [each for each in _claims_on(cluster, document) if each not in surviving]):
@@ -173,6 +176,20 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
             )
         return
     drain_for_removal(cluster, item.name, timeout_seconds, force=force)
+
+
+def _check_host_data(cluster: Cluster, document: node_control.Document, force: bool) -> None:
+    """Name the data in the node's own paths. Raises Failure if its pods would be left without it."""
+    names = {document["metadata"]["name"], hostname_of(document)}
+    found = [each for each in unprotected_in(cluster.api.get("/orchestr8/v1/status")) if names & {*each.nodes}]
+    for each in found:
+        echo(sanitized(f"note: {each.describe_in_cluster()} stays on the host, and has NO backup"), err=True)
+    if not force and (needed := [each.name for each in found if not each.is_per_node]):
+        raise Failure(
+            sanitized(f"node {document['metadata']['name']} stores the only copy of {', '.join(needed)}"),
+            "copy the files into a claim first, or abandon them with --force",
+            4,
+        )
 
 
 def _claims_on(cluster: Cluster, document: node_control.Document) -> Iterator[str]:

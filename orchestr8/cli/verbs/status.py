@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from orchestr8 import __version__
+from orchestr8.api.storage.unprotected_data import unprotected_in
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
@@ -21,11 +22,12 @@ from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
 from orchestr8.client.resources import with_query
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.util.terminal_text import styled
+from orchestr8.util.terminal_text import sanitized, styled
 
 _NO_VERSION = "not told"  # a key in the output of `version -o json`, so it must not change
 
 _LISTED_NODES = 20  # in a larger cluster, the table has only the nodes that are down or cordoned
+_LISTED_DATA = 10
 
 
 @click.command(
@@ -161,6 +163,11 @@ def _show(response: dict[str, Any]) -> None:
         )
     if volumes := response.get("volumeBackups"):
         echo(f"Volume backups: {volumes['line']}")
+    unprotected = unprotected_in(response)
+    for each in unprotected[:_LISTED_DATA]:
+        echo(sanitized(f"  Not backed up: {each.describe_in_cluster()}"))
+    if len(unprotected) > _LISTED_DATA:
+        echo(f"  and {len(unprotected) - _LISTED_DATA} more; `orchestr8 status -o json` lists all")
     print_reported_problems(response)
 
 

@@ -65,12 +65,24 @@ def roll_back_with_data(
         result = run_with_progress(cluster, path, body, "restored")
     except (OutcomeUnknown, Unavailable) as error:
         raise Failure(error.message, f"see whether the rollback is unfinished: {command} --dry-run") from error
-    echo(f"{item.text} and its data rolled back to revision {result['revision']}")
+    if left := list(_describe_left_data(plan)):
+        claims = ", ".join(each["name"] for each in plan["claims"])
+        echo(f"{item.text} rolled back to revision {result['revision']}, with only these claims: {claims or 'none'}")
+        for line in left:
+            echo(sanitized(line))
+    else:
+        echo(f"{item.text} and its data rolled back to revision {result['revision']}")
     if result.get("undoPoint"):
         echo(f"To undo this rollback: {command} --to-point {result['undoPoint']}")
     elif result["undoRevision"]:
         echo(f"To undo this rollback: {command} --to-revision {result['undoRevision']}")
     return list(plan["restarted"])
+
+
+def _describe_left_data(plan: dict[str, Any]) -> Iterator[str]:
+    for name, reason in sorted(plan["skipped"].items()):
+        yield f"Claim {name} is not rolled back: {reason}."
+    yield from (f"The {each} is not rolled back." for each in plan.get("kept", ()))
 
 
 def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:
@@ -89,8 +101,7 @@ def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:
         yield f"  files: {counts}" + ("" if changes["complete"] else " (not all files were compared)")
         for change, name in changes["examples"]:
             yield f"    {change:<8}  {name if name.isprintable() else ascii(name)}"
-    for name, reason in sorted(plan["skipped"].items()):
-        yield f"Claim {name} is not rolled back: {reason}."
+    yield from _describe_left_data(plan)
     yield f"These workloads restart: {', '.join(plan['restarted']) or 'none'}."
     for name in plan["newerImages"]:
         yield f"Warning: {name} also has a newer image than the snapshot, and will run it on the old data."

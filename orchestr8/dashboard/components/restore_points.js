@@ -57,6 +57,11 @@ export class DataChoice {
     );
   }
 
+  describeResult() {
+    const [{ name }, left] = [this.workload.metadata, leftData(this.plan)];
+    return left.length ? [`${name} was rolled back.`, ...left].join(" ") : `${name} and its data were rolled back.`;
+  }
+
   /** Runs the rollback that the user has reviewed. */
   async rollBack() {
     if (!this.plan) throw new Error("Wait until the restore point has been checked, or choose another one.");
@@ -74,14 +79,20 @@ export class DataChoice {
   }
 }
 
-function consequences({ metadata }, { revision, images, takenAt, change, claims, skipped, restarted, newerImages }) {
+const leftData = ({ skipped, kept = [] }) => [
+  ...Object.entries(skipped).map(([name, reason]) => `Claim ${name} is not rolled back: ${reason}.`),
+  ...kept.map((each) => `The ${each} is not rolled back.`),
+];
+
+function consequences({ metadata }, plan) {
+  const { revision, images, takenAt, change, claims, restarted, newerImages } = plan;
   const files = (changes) =>
     changes ? ` (files: ${changes.modified} modified, ${changes.added} added, ${changes.deleted} deleted)` : "";
   const since = TIME.format(new Date(takenAt));
   const sentences = [
     `${metadata.name} returns to revision ${revision} (${images.join(", ")}), with the data from before ${change}.`,
     ...claims.map(({ name, changes }) => `Claim ${name} loses all writes since ${since}${files(changes)}.`),
-    ...Object.entries(skipped).map(([name, reason]) => `Claim ${name} is not rolled back: ${reason}.`),
+    ...leftData(plan),
     restarted.length > 0 && `These workloads restart: ${restarted.join(", ")}.`,
     ...newerImages.map((name) => `${name} also has a newer image, and will run it on the old data.`),
     "The present data is kept as a new restore point.",

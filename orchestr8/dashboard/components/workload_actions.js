@@ -166,9 +166,7 @@ export async function rollBack(workload, number) {
   const hasData = spec.volumeClaimTemplates || spec.template.spec.volumes?.some((each) => each.persistentVolumeClaim);
   const body = h("div", { class: "stack" }, points.length ? data.element : hasData && notice("idle", NO_POINTS), slot);
   if (await dialog({ title: `Roll back ${name}`, body, submit: "Roll back", wide: true, run })) {
-    announce(
-      data.point ? `${name} and its data were rolled back.` : `${name} is rolling back to revision ${choice.value}.`,
-    );
+    announce(data.point ? data.describeResult() : `${name} is rolling back to revision ${choice.value}.`);
   }
 }
 

@@ -12,6 +12,7 @@ from orchestr8.master.applications.reconcile import decide
 from orchestr8.master.controllers import Controller
 from orchestr8.master.sources import record
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
+from orchestr8.master.volume_rules.backup_target import TARGET_KEY
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
@@ -36,7 +37,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         yield change.key
     elif record.is_record(change.key):
         yield Key(STORED_KIND, *name.removeprefix(SOURCE_PREFIX).partition(".")[::2])
-    elif kind == "ClusterSettings" or (not namespace and name == DEFINITION):
+    elif kind == "ClusterSettings" or change.key == TARGET_KEY or (not namespace and name == DEFINITION):
         yield from all_keys(view)
     elif kind != "ConfigMap":
         names = {application_of(each.metadata.labels) for each in objects if each.metadata.labels} - {""}

@@ -10,9 +10,13 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from orchestr8.api.application import (
+    BACKED_UP,
     DEGRADED,
     DOWN,
     HEALTHY,
+    NO_DATA,
+    NOT_BACKED_UP,
+    PARTLY_BACKED_UP,
     RELEASING,
     STOPPED,
     Application,
@@ -29,6 +33,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, REWIND, ROLLBACK, SUCCEEDED, Operation
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY, UnprotectedData
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
@@ -49,6 +54,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.volume_rules.unprotected import unprotected_among
 
 
 class ObservedApplication(ApplicationMembers):
@@ -131,6 +137,8 @@ class ObservedApplication(ApplicationMembers):
             else self._version(),
             update=",".join(each.rpartition("/")[2] for each in waiting),
             last_backup=self._last_backup(),
+            data=self._data_state(),
+            unprotected=tuple(each.describe() for each in self._unprotected),
             workloads=tuple(map(_title, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),
             databases=tuple(each.metadata.name for each in self.databases),
@@ -234,10 +242,26 @@ class ObservedApplication(ApplicationMembers):
             scheme, port = ("https", ports.https_port) if ingress.spec.tls else ("http", ports.http_port)
             yield from (f"{scheme}://{host}{'' if port in (None, 80, 443) else f':{port}'}" for host in _hosts(ingress))
 
+    @cached_property
+    def _unprotected(self) -> list[UnprotectedData]:
+        return unprotected_among(self.view, (*self.workloads, *self.followers, *self.databases))
+
+    @cached_property
+    def _backup_times(self) -> list[dt.datetime]:
+        """Return when each protected claim was last backed up."""
+        left_out = {each.claim for each in self._unprotected}
+        names = (each.spec.volume_name or "" for each in self.claims if each.metadata.name not in left_out)
+        volumes = (self.view.get(PersistentVolume, "", each) for each in names)
+        return [last.at for each in volumes if each and (last := read_backup_status(each).last)]
+
     def _last_backup(self) -> dt.datetime | None:
-        volumes = (self.view.get(PersistentVolume, "", each.spec.volume_name or "") for each in self.claims)
-        times = [last.at for each in volumes if each and (last := read_backup_status(each).last)]
-        return min(times).replace(microsecond=0) if times and len(times) == len(self.claims) else None
+        is_covered = all(each.reason in (EXCLUDED, TEMPORARY) for each in self._unprotected)
+        return min(self._backup_times).replace(microsecond=0) if self._backup_times and is_covered else None
+
+    def _data_state(self) -> str:
+        if self._unprotected:
+            return PARTLY_BACKED_UP if self._backup_times else NOT_BACKED_UP
+        return BACKED_UP if self._backup_times else NO_DATA
 
 
 def _pod_counts(workload: Workload) -> tuple[int, int]:

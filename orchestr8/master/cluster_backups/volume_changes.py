@@ -7,11 +7,12 @@ import datetime as dt
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import PersistentVolume, claim_arguments, is_locally_provisioned, node_of
+from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.store.view import View
 
 
 def describe_volume_changes(current: View, restored: View) -> list[str]:
-    """Return one sentence for each volume that the restored state lacks, places elsewhere or brings back."""
+    """Describe each volume that the restored state lacks, places elsewhere, brings back or cannot protect."""
     now, then = _provisioned(current), _provisioned(restored)
     lines = []
     for name, volume in now.items():
@@ -37,6 +38,11 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
                 f"data stays on {node_of(volume)}; to keep using it, first move it back with "
                 f"`orchestr8 volume move {claim_arguments(volume)} --to {node_of(then[name])} --stop-pods`"
             )
+    lines += (
+        f"{each.describe_in_cluster()} is in no backup, so the restored workloads find it as it is now"
+        for each in all_unprotected(restored)
+        if not each.awaits_backup
+    )
     return lines + [
         f"{_claim(volume)} was deleted after the backup: its data is not part of the backup; look for it with "
         "`orchestr8 volume list --deleted`"

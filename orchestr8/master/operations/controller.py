@@ -26,7 +26,7 @@ from orchestr8.util.clock import is_future
 
 WATCHED_KINDS = ("CustomResourceDefinition", "ClusterRole", STORED_KIND)
 KEPT_FOR, KEPT_MAX = dt.timedelta(days=2), 50  # the number applies to the requests of one namespace
-_VERSION = 1  # raise this after a change to a definition
+_VERSION = 2  # raise this after a change to a definition
 _DEFINITION = Key("CustomResourceDefinition", "", f"{PLURAL}.{GROUP}")
 # A restore discards a claim's present data, so editors need a separate grant.
 _ROLES = (

@@ -62,6 +62,7 @@ class _State(msgspec.Struct, frozen=True, kw_only=True):
     workloads: list[Key]
     claims: list[str]
     data: list[EarlierClaimData]
+    kept: list[str] = []
     point: str = ""
     had_data: list[str] = []
     done: int = 0
@@ -88,7 +89,12 @@ class _Rewind:
         lock_steps.check_replaceable(api.view, list(self._volumes(plan.data).values()))
         await run.deps.check_restart(run.deps, PlannedRestart(self._pods(plan.workloads), run.requester))
         state = _State(
-            to=parameters.to, keys=[*plan.wanted], workloads=plan.workloads, claims=plan.claims, data=plan.data
+            to=parameters.to,
+            keys=[*plan.wanted],
+            workloads=plan.workloads,
+            claims=plan.claims,
+            data=plan.data,
+            kept=plan.kept,
         )
         await run.commit(state, lambda _: None)
 
@@ -107,6 +113,8 @@ class _Rewind:
             await propose_steps(run.deps, lambda view: outdate_jobs_step(view, self._namespace, oldest))
             await self._save(partial(pause_step, api, self._name), is_starting=True)
         await self._start()
+        for sentence in self._state.kept:
+            run.print(RESULT, sentence)
         run.print(RESULT, f"To undo this rewind: {_undo_command(run)}")
         await run.write(result={"undoPoint": self._state.point}, served=await self._expected_to_serve())
 

@@ -10,7 +10,12 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.operation import CLAIM, REWIND_POINT_PREFIX
+from orchestr8.api.storage.backup_policy import is_opted_out
+from orchestr8.api.storage.trash_entry import DELETED
+from orchestr8.api.storage.unprotected_data import TEMPORARY, UNSUPPORTED, UnprotectedData
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import Database, clients_of
 from orchestr8.applications.objects import Document
@@ -30,7 +35,10 @@ from orchestr8.master.rewind.past import NamespaceVersion, label_of, read_revisi
 from orchestr8.master.rewind.stopping import WORKLOAD_KINDS
 from orchestr8.master.sources.record import all_sources
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
+from orchestr8.master.storage.health.unprotected import exclusion_command
 from orchestr8.master.storage.rollback.runner import rollback_permissions
+from orchestr8.master.storage.transfer.sources import present_volume
+from orchestr8.master.volume_rules.unprotected import unprotected_among
 from orchestr8.store.command import Key
 
 POINT_FORMAT = f"{REWIND_POINT_PREFIX}%Y%m%d-%H%M%S-%f"
@@ -63,14 +71,19 @@ class RewindParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclasses.dataclass
 class RewindPlan:
-    """``wanted`` has None for the objects that did not exist. ``workloads`` stop, and ``claims`` get a snapshot."""
+    """``wanted`` has None for the objects that did not exist. ``workloads`` stop, and ``claims`` get a snapshot.
 
+    ``kept`` has a sentence for each piece of data that does not go back.
+    """
+
+    name: str
     wanted: dict[Key, Document | None]
     claims: list[str]
     follows_branch: bool
     workloads: list[Key] = dataclasses.field(default_factory=list)
     changes: list[ObjectChange] = dataclasses.field(default_factory=list)
     data: list[EarlierClaimData] = dataclasses.field(default_factory=list)
+    kept: list[str] = dataclasses.field(default_factory=list)
 
     @property
     def token(self) -> str:
@@ -107,14 +120,27 @@ async def plan_rewind(api: RequesterApi, name: str, parameters: RewindParameters
     keys |= {key for key in now.own_keys(name) if key.kind not in (*_INERT_KINDS, CLAIM)}
     ordered = sorted(keys, key=lambda key: (MEMBER_KINDS.index(key.kind), key.name))
     plan = RewindPlan(
+        name,
         {key: then.find(key) for key in ordered if not (then if then.find(key) else now).is_generated(key)},
         sorted(key.name for key in keys | present if key.kind == CLAIM),
         follows_branch=find_branch(api, revisions, name, at) is not None,
     )
     _check_unmanaged(api, {*keys, Key(APPLICATION_KIND, api.namespace, name)})
+    unprotected = _find_unprotected(api, keys | present, (then, now))
+    stored = filter(None, (api.view.stored(*key) for key in keys | present))
+    running = {label_of(each.key) for each in stored if not is_opted_out(each.obj.metadata.annotations)}
+    for data in (each for each in unprotected if not each.claim):
+        _leave(plan, data, must_ask=not parameters.is_undo and data.workload in running)
+    plan.kept += (
+        f"Claim {each} is left as it is: the application did not use it at that time."
+        for each in plan.claims
+        if Key(CLAIM, api.namespace, each) not in plan.wanted
+    )
     for key, wanted in plan.wanted.items():
         if key.kind == CLAIM and (wanted or (parameters.is_undo and now.find(key))):
-            await _add_data(api, plan, key.name, parameters)
+            await _add_data(
+                api, plan, key.name, parameters, next((e for e in unprotected if e.claim == key.name), None)
+            )
         if change := await find_change(api, key, wanted):
             _check_images(api, change)
             plan.changes.append(change)
@@ -122,11 +148,34 @@ async def plan_rewind(api: RequesterApi, name: str, parameters: RewindParameters
     return plan
 
 
-async def _add_data(api: RequesterApi, plan: RewindPlan, claim: str, parameters: RewindParameters) -> None:
+def _find_unprotected(
+    api: RequesterApi, keys: Collection[Key], versions: Collection[NamespaceVersion]
+) -> list[UnprotectedData]:
+    """Return the data that the backups leave out in any version of the workloads. The last version gives the reason."""
+    found = ((key, each.find(key)) for key in sorted(keys) if key.kind in (*WORKLOAD_KINDS, "Job") for each in versions)
+    workloads = (with_metadata(codec.from_builtins(key.kind, e), namespace=api.namespace) for key, e in found if e)
+    return [each for each in unprotected_among(api.view, workloads) if not each.awaits_backup]
+
+
+def _leave(plan: RewindPlan, data: UnprotectedData, *, must_ask: bool) -> None:
+    """Name data that cannot go back. With ``must_ask``, raises Conflict unless its owner has excluded it."""
+    if data.reason == UNSUPPORTED and must_ask:
+        raise Conflict(
+            f"nothing was changed, because {data.name} has no earlier data: {data.why}. To leave it as it is, and "
+            f"rewind the rest, first run: {exclusion_command(data)}"
+        )
+    fate = "starts empty" if data.reason == TEMPORARY else "is left as it is"
+    plan.kept.append(f"The {data.name} {fate} ({data.why}).")
+
+
+async def _add_data(
+    api: RequesterApi, plan: RewindPlan, claim: str, parameters: RewindParameters, unprotected: UnprotectedData | None
+) -> None:
     versions, at = await ClaimVersions(api, claim).read(), parameters.at
+    earlier = plan.wanted[Key(CLAIM, api.namespace, claim)]
+    had_data = bool(earlier and earlier["spec"].get("volumeName"))
     if parameters.is_undo:
-        earlier = plan.wanted[Key(CLAIM, api.namespace, claim)]
-        data = versions.choose_for_undo(parameters.to, at, had_data=bool(earlier and earlier["spec"].get("volumeName")))
+        data = versions.choose_for_undo(parameters.to, at, had_data=had_data)
     elif any((each.claim, each.engine_name) == (claim, POSTGRES) for each in plan.databases):
         data = await find_in_archive(api, claim, at) or await versions.choose(at)
     else:
@@ -139,8 +188,21 @@ async def _add_data(api: RequesterApi, plan: RewindPlan, claim: str, parameters:
             f"retained volume, first run `orchestr8 revert pvc/{claim} -n {api.namespace}`. The data of a deleted "
             f"namespace returns with: orchestr8 revert namespace/{api.namespace}"
         )
-    if data is None or (data.at > at and not parameters.is_undo):
-        api.warn(f"claim {claim} has no snapshot or backup from before that time, so it keeps later writes")
+    # Deleted data is better than none, but other data from a later time would not take the claim back.
+    if data and data.at > at and not parameters.is_undo and not (data.entry and data.entry.origin.reason == DELETED):
+        data = None
+    if data is None:
+        if unprotected is not None:
+            _leave(plan, unprotected, must_ask=not parameters.is_undo)
+        elif parameters.is_undo:
+            plan.kept.append(f"Claim {claim} is left as it is: that rewind set none of its data aside.")
+        elif had_data or present_volume(api.view, api.namespace, claim):
+            raise Conflict(
+                f"nothing was changed, because claim {claim} has no snapshot or backup from before that time. Choose "
+                f"a later time, or go back without the data: orchestr8 rollout undo app/{plan.name} -n {api.namespace}"
+            )
+    elif data.at > at and not parameters.is_undo:
+        plan.kept.append(f"Claim {claim} has no data from before that time: it returns as it was when it was deleted.")
     elif data.at < at and not parameters.is_undo:
         since = f"{data.at.astimezone(at.tzinfo):%Y-%m-%d %H:%M:%S}"
         api.warn(f"claim {claim} returns to {since}, so it lacks any writes between then and the chosen time")

@@ -42,6 +42,7 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             "token": plan.token,
             "changes": [each.describe() for each in plan.changes],
             "data": [{"claim": each.claim, "at": each.at, "origin": each.origin} for each in plan.data],
+            "kept": plan.kept,
             "restarted": [label_of(key) for key in plan.workloads if plan.wanted.get(key, True)],
             "pausesBranch": plan.follows_branch,
             "warnings": list(api.warnings),

@@ -16,15 +16,17 @@ import msgspec
 
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.unprotected_data import UnprotectedData
 from orchestr8.errors import NotFound
 from orchestr8.master.policy.disruption import EvictionAllowance, eviction_allowance
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.cache import SchedulerCache
-from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
+from orchestr8.master.scheduler.filters import AFFINITY_SUMMARY, DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo
 from orchestr8.master.scheduler.preemption import Preemption
 from orchestr8.master.scheduler.scores import DYNAMIC_SCORES, MAX_RATING, STATIC_SCORES
+from orchestr8.master.volume_rules.unprotected import host_data
 from orchestr8.store.view import View
 
 _HINTS = 5
@@ -123,7 +125,7 @@ def explain(view: View, namespace: str, name: str, now: dt.datetime) -> Explanat
             headline = f"{headline.removesuffix('.')}, but the pod could not be bound: {failure}"
         if not fitting:
             hints, preemption = (
-                _hints(node_results),
+                _hints(node_results, host_data(view, pod)),
                 _describe_preemption(info, cluster, partial(eviction_allowance, view, now)),
             )
     return Explanation(namespace, name, state, headline, created, tuple(node_results), hints, preemption)
@@ -153,9 +155,10 @@ def without_others(explanation: Explanation, own_node: str | None) -> Explanatio
     return msgspec.structs.replace(explanation, nodes=nodes, hints=(), preemption="")
 
 
-def remedies(pod: PodInfo, cluster: SchedulerCache, without: Collection[str]) -> tuple[str, ...]:
+def remedies(view: View, pod: Pod, cluster: SchedulerCache, without: Collection[str]) -> tuple[str, ...]:
     """Return the changes that would let a pending pod fit on a node that is not in ``without``."""
-    return _hints([each for each in _node_results(pod, cluster) if each.node not in without and not each.fits])
+    info = cluster.pods[pod.metadata.namespace, pod.metadata.name]
+    return _hints(_node_results(info, cluster), host_data(view, pod), without)
 
 
 def _describe_preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], EvictionAllowance]) -> str:
@@ -247,9 +250,20 @@ def _message(nodes: int, counts: Counter[str]) -> str:
     return f"0/{nodes} nodes are available: {reasons}."
 
 
-def _hints(node_results: Sequence[NodeResult]) -> tuple[str, ...]:
-    """Return the fixes for the nodes that are closest to fitting, with at most two failed filters each."""
-    missing = [[cell.remedy for cell in result.cells if not cell.ok] for result in node_results]
+def _hints(
+    node_results: Sequence[NodeResult], on_host: Sequence[UnprotectedData], without: Collection[str] = ()
+) -> tuple[str, ...]:
+    """Return the fixes for the nodes that are closest to fitting, with at most two failed filters each.
+
+    A node is known to have the data ``on_host`` only if the pod is confined to it. Elsewhere the pod would start empty.
+    """
+    if any(not each.claim or not each.nodes for each in on_host):
+        node_results = [each for each in node_results if all(cell.summary != AFFINITY_SUMMARY for cell in each.cells)]
+        if len(node_results) != 1 or node_results[0].node in without:
+            places = ", ".join(each.place for each in on_host)
+            return (f"the node that has {places} could run the pod (elsewhere it would start without that data)",)
+    unfit = (each for each in node_results if each.node not in without and not each.fits)
+    missing = [[cell.remedy for cell in result.cells if not cell.ok] for result in unfit]
     closest = sorted((remedies for remedies in missing if len(remedies) <= 2 and all(remedies)), key=len)
     return tuple(dict.fromkeys(" and ".join(remedies) for remedies in closest))[:_HINTS]
 

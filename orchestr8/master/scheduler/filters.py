@@ -19,6 +19,7 @@ from orchestr8.api.pods.host_ports import is_taken
 from orchestr8.api.pods.matching import first_mismatch, matches_name, taint_text, term_matches, tolerates
 from orchestr8.api.well_known import (
     DISK_PRESSURE_TAINT,
+    HOSTNAME_LABEL,
     MEMORY_PRESSURE_TAINT,
     NOT_READY_TAINT,
     PID_PRESSURE_TAINT,
@@ -45,7 +46,7 @@ _PRESSURES = {  # pressure taint -> what the node needs
     PID_PRESSURE_TAINT: "fewer processes",
 }
 UNSCHEDULABLE = Taint(key=UNSCHEDULABLE_TAINT, effect="NoSchedule")
-_AFFINITY_SUMMARY = "node(s) didn't match Pod's node affinity/selector"
+AFFINITY_SUMMARY = "node(s) didn't match Pod's node affinity/selector"
 
 
 class NodeReadyFilter:
@@ -146,7 +147,12 @@ class NodeSelectorFilter:
             return (FilterResult(column, True),)
         detail = ", ".join(f"has {k}={node.labels[k]}" if k in node.labels else f"no label {k}" for k, _ in missing)
         labels = " ".join(f"{key}={value}" for key, value in missing)
-        return (FilterResult(column, False, detail, _AFFINITY_SUMMARY, f"orchestr8 label node {node.name} {labels}"),)
+        remedy = f"orchestr8 label node {node.name} {labels}"
+        if hostname := dict(missing).get(
+            HOSTNAME_LABEL
+        ):  # with that label, a node would pass for the one with the data
+            remedy = f"the pod's nodeSelector did not require node {hostname}"
+        return (FilterResult(column, False, detail, AFFINITY_SUMMARY, remedy),)
 
 
 class NodeAffinityFilter:
@@ -170,7 +176,7 @@ class NodeAffinityFilter:
         remedy = f"the labels of {node.name} matched the pod's required node affinity ({detail})"
         if terms and not any(matches_name(term, node) for term in terms):
             remedy = ""
-        return (FilterResult("affinity", False, detail, _AFFINITY_SUMMARY, remedy),)
+        return (FilterResult("affinity", False, detail, AFFINITY_SUMMARY, remedy),)
 
 
 class NodeResourcesFilter:

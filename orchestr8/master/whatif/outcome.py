@@ -24,6 +24,7 @@ from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.storage.health.availability import NODE_DOWN, pod_data_problem
 from orchestr8.master.storage.health.replication import WAITING
+from orchestr8.master.volume_rules.unprotected import host_data
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 
@@ -43,7 +44,8 @@ class PodOutcome(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``fate`` is ``moves`` (a replacement runs on ``node``), ``starts``, ``waits`` (unschedulable), ``ends`` (no
     replacement) or ``stays`` (stuck on a node that it should leave). ``remedies`` complete "would fit if".
-    ``waits_for`` is what delays its eviction. A name that has yet to be generated ends with ``*``.
+    ``waits_for`` is what delays its eviction. A name that has yet to be generated ends with ``*``. With
+    ``leaves_data``, the replacement would start without the files in a host path.
     """
 
     namespace: str
@@ -55,6 +57,7 @@ class PodOutcome(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     reason: str = ""
     remedies: tuple[str, ...] = ()
     waits_for: str = ""
+    leaves_data: bool = False
 
 
 class ServiceOutcome(msgspec.Struct, frozen=True):
@@ -153,6 +156,7 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     harms = {
         ("object", "would be rejected"): sum(each.result == "refused" for each in findings.objects),
         ("workload", "could not create its pods"): len(refusals),
+        ("pod", "would start on empty data"): sum(each.leaves_data for each in pods),
         ("Service", "would have no endpoints"): sum(not each.after for each in services),
         ("Service", "would temporarily have no endpoints"): sum(each.after > 0 for each in services),
         ("budget", "would block"): sum(each.blocks for each in budgets),
@@ -241,6 +245,12 @@ def _pod_outcome(
         )
     else:
         fate, reason, hints = "waits", _why_unplaced(new), explain(new)
+    left = (
+        host_data(trial.before, old) if old and new and new.spec.node_name not in (None, "", old.spec.node_name) else []
+    )
+    if left:
+        places = ", ".join(each.place for each in left)
+        reason = "; ".join(filter(None, (f"it would start without its data, because {places} does not move", reason)))
     is_generated = meta.generate_name and trial.before.stored("Pod", meta.namespace, meta.name) is None
     return PodOutcome(
         namespace=meta.namespace,
@@ -252,6 +262,7 @@ def _pod_outcome(
         reason=reason,
         remedies=hints,
         waits_for=findings.waits.get(meta.uid, "") if fate != "stays" else "",
+        leaves_data=bool(left),
     )
 
 
@@ -303,7 +314,7 @@ class _Remedies:
         self._trial = trial
         self._cache = trial.cache
         self._without = without
-        self._found: dict[PodFamily, tuple[str, ...]] = {}
+        self._found: dict[tuple[PodFamily, tuple[str, ...]], tuple[str, ...]] = {}
 
     def __call__(self, pod: Pod) -> tuple[str, ...]:
         info = self._cache.pods.get((pod.metadata.namespace, pod.metadata.name))
@@ -312,9 +323,11 @@ class _Remedies:
         data = pod_data_problem(self._trial.view(), pod, self._trial.now.wall)
         if data is not None and data.reason in (NODE_DOWN, WAITING):
             return (f"its data were available again ({data.remedy.partition('  #')[0]})",)
-        if info.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
-            self._found[info.family] = remedies(info, self._cache, self._without) or ("a suitable node were added",)
-        return self._found.get(info.family, ())
+        view = self._trial.view()
+        key = info.family, tuple(each.place for each in host_data(view, pod))
+        if key not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
+            self._found[key] = remedies(view, pod, self._cache, self._without) or ("a suitable node were added",)
+        return self._found.get(key, ())
 
 
 def _services(trial: Trial) -> Iterator[ServiceOutcome]:

@@ -124,7 +124,7 @@ class _RestartTrial:
             if info is None or not info.is_pending or info.family.requirements.volumes.blockers:
                 continue  # a claim may be waiting for a driver, which the simulation lacks
             if condition is not None and (message := condition.message or "").startswith("0/"):
-                fixes = remedies(info, trial.cache, self._plan.avoided_nodes) if self._sees_nodes else ()
+                fixes = remedies(view, pod, trial.cache, self._plan.avoided_nodes) if self._sees_nodes else ()
                 # The nodes without the pod's data are rarely an alternative, and a move has just ruled one out.
                 fixes = tuple(each for each in fixes if "orchestr8 volume move" not in each) or fixes
                 advice = f"It would fit if: {' | '.join(fixes)}" if fixes else "An administrator must provide a node"

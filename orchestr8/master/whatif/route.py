@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import outcome as outcomes
 from orchestr8.master.whatif import scenarios, simulation
 from orchestr8.master.whatif.replication import add_drain_findings, add_loss_findings
-from orchestr8.master.whatif.volumes import lost_volume_notes
+from orchestr8.master.whatif.volumes import lost_volume_notes, unprotected_notes
 
 ApplyScenario = Callable[..., Awaitable[None]]  # (trial, findings=)
 
@@ -106,6 +106,7 @@ async def _simulate(
         findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
     elif isinstance(question, scenarios.Drain):
         add_drain_findings(trial.before, trial.view(), without, findings, may_read)
+    findings.notes += unprotected_notes(trial.before, without, may_read) if without else ()
     return await outcomes.describe(trial, findings, may_read, without)
 
 

@@ -10,11 +10,14 @@ from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
 from orchestr8.master.state.batches import key_of
+from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.storage.health.backups import claimed_volumes, describe_backup
 from orchestr8.master.volume_rules.csi_volumes import bound_csi_volumes
 from orchestr8.master.volume_rules.matching import hostname_of
+from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.master.volume_rules.volume_backups import backup_health
 from orchestr8.master.whatif.outcome import MayRead
+from orchestr8.problems import affected_object
 from orchestr8.store.view import View
 
 _VOLUMES_SHOWN = 20
@@ -41,6 +44,22 @@ def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now
         unprotected = sum(health.last is None for _, health in rest)
         notes.append(f"Claims not listed: {len(rest)}, including {unprotected} without a backup")
     return [*notes, *_fencing_notes(view, nodes, may_read)]
+
+
+def unprotected_notes(view: View, nodes: Collection[str], may_read: MayRead) -> list[str]:
+    """Return a note for the unprotected data on the nodes or of their pods, apart from the claims that we manage."""
+    names = {*nodes, *(hostname_of(node) for node in view.list(Node) if node.metadata.name in nodes)}
+    pods = (pod for node in nodes for pod in view.pods_on(node) if not pod.has_finished)
+    owners = {top_owner(view, pod) for pod in pods}
+    notes = []
+    for each in all_unprotected(view):
+        kind, _, name = (each.workload or f"PersistentVolumeClaim/{each.claim}").partition("/")
+        is_affected = not names.isdisjoint(each.nodes) or affected_object(kind, each.namespace, name) in owners
+        if is_affected and may_read("PersistentVolumeClaim" if each.claim else "Pod", each.namespace, each.claim):
+            notes.append(f"Not backed up: {each.describe_in_cluster()}")
+    if len(notes) > _VOLUMES_SHOWN:
+        notes[_VOLUMES_SHOWN:] = [f"Other data that is not backed up: {len(notes) - _VOLUMES_SHOWN} more"]
+    return notes
 
 
 def _has_copies(volume: PersistentVolume) -> bool:

@@ -163,7 +163,9 @@ def test_disk_pressure_evicts_the_largest_writer_and_recovers_quickly(
     }
     plant = f"mkdir -p {only_copy}/files-1 && echo only copy > {only_copy}/files-1/file"
     small_disk.run(["sh", "-c", f"{plant} && echo '{json.dumps(entry)}' > {only_copy}/entry.json"])
-    assert "trash-0000cafe" in cluster.cli("volume", "list", "--deleted")
+    until(
+        "the entry is listed", lambda: "trash-0000cafe" in cluster.cli("volume", "list", "--deleted", "-A"), holds=bool
+    )
     here.create(writes("tidy", 5))
     here.pod_when("tidy", "runs", is_live)
     here.create(writes("untidy", 200))  # fills the disk

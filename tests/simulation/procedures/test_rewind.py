@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.backup.restic.address import volume_repository
 from orchestr8.master.history.ledger import Bounds
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.simulation.procedures.harness import simulated_cluster
@@ -156,8 +157,9 @@ async def test_failure_halfway_returns_to_the_present(shop, monkeypatch):
 @pytest.mark.slow
 async def test_volume_without_snapshots_uses_its_backup(shop):
     async with shop(volume="--volume /data --storage-class local") as cluster:
-        warning = await cluster.fail(f"rollback app/shop --at {await settled_time(cluster)} --dry-run", 0)
-        assert f"claim {FILES} has no snapshot or backup" in warning
+        at, present = await settled_time(cluster), await observe(cluster)
+        refusal = await cluster.fail(f"rollback app/shop --at {at} --yes", 4)
+        assert f"claim {FILES} has no snapshot or backup" in refusal and await observe(cluster) == present
         await cluster.run("annotate pvc --all orchestr8.io/backup=false")
         await cluster.set_backup_target()
         await cluster.run(f"volume backup {FILES}")
@@ -166,6 +168,9 @@ async def test_volume_without_snapshots_uses_its_backup(shop):
         second, line = await observe(cluster), f"rollback app/shop --at {at} --yes"
         assert "needs the role admin" in (await cluster.attempt(f"{line} {await grant(cluster, 'edit')}")).output
         output = await cluster.run(line)
+        ((backup, _),) = cluster.storage.backups[volume_repository("default", FILES)]
+        result = " ".join(output.rpartition("app/shop rewound")[2].split())
+        assert f"claim {FILES} to {backup.at.astimezone():%Y-%m-%d %H:%M:%S}" in result
         await check_returned_to(cluster, first)
         await cluster.run(undo_command(output))
         await check_returned_to(cluster, second)

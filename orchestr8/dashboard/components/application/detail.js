@@ -157,8 +157,11 @@ function summaryOf(app) {
     ["Latest release", currentRelease && releaseLine(app, currentRelease)],
     ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease)],
     ["Last backup", lastBackupOf(app)],
+    notBackedUp(app),
   ]);
 }
+
+const notBackedUp = ({ status: { unprotected } }) => ["Not backed up", unprotected && lines(unprotected)];
 
 function sourceOf({ metadata: { namespace, name }, spec }) {
   const { image, upload, git, compose } = spec.source ?? {};
@@ -216,12 +219,12 @@ async function backupsTab(app, page) {
   const none = empty(`${app.metadata.name} has no volumes, so there is nothing to back up.`);
   app.watch(() => {
     volumes.showWorkloads([...app.workloads, ...app.databases]);
-    none.hidden = app.status.claims?.length > 0;
+    none.hidden = app.status.claims?.length > 0 || app.status.unprotected?.length > 0;
   });
   // Unlike the table's details, the status is readable without cluster-wide access.
   const last = app.view(
     () => app.status,
-    () => facts([["Last backup", none.hidden && lastBackupOf(app)]]),
+    () => facts([["Last backup", none.hidden && lastBackupOf(app)], notBackedUp(app)]),
   );
   return section("Volumes", last, volumes, none);
 }

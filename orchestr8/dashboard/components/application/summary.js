@@ -19,9 +19,9 @@ export const healthOf = ({ status: { health = "Unknown" } = {} }) => ({
 });
 
 /** @param {ApiObject} application */
-export function lastBackupOf({ status: { lastBackup = "", claims = [] } = {} }) {
-  if (lastBackup) return [age(lastBackup), " ago"];
-  return claims.length ? status("warn", "never") : muted("no volumes");
+export function lastBackupOf({ status: { lastBackup = "", data = "", claims = [], unprotected = [] } = {} }) {
+  if (lastBackup) return [age(lastBackup), " ago", unprotected.length ? ", in part" : ""];
+  return claims.length || unprotected.length ? status("warn", data || "not backed up") : muted("no data");
 }
 
 export const urlLink = (url) =>

@@ -33,6 +33,7 @@ from orchestr8.master.storage.health import (
     layout,
     replication,
     restore_points,
+    unprotected,
 )
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
@@ -61,6 +62,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.failed_jobs,
     replication.replication_problems,
     backups.backup_problems,
+    unprotected.unprotected_problems,
     layout.layout_problems,
     sources.failing_sources,
     proxies.nodes_without_haproxy,

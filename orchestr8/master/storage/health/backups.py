@@ -18,12 +18,14 @@ from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, awaits_trial
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of, supports_backups
+from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.master.storage.health import velero
 from orchestr8.master.storage.health.archives import archive_problems, describe_gap
 from orchestr8.master.volume_rules import volume_backups as states
 from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import CLUSTER, Problem, affected_object
 from orchestr8.store.view import View
@@ -163,12 +165,18 @@ def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
-    """Summarise the backups of all claims as JSON-compatible data. Return None if there are no volumes."""
+    """Summarise the backups of all data in JSON-compatible form. Return None if there is no data."""
     healths = [backup_health(view, each.volume, now) for each in claimed_volumes(view).values()]
-    if not healths:
+    unprotected = all_unprotected(view)
+    if not healths and not unprotected:
         return None
     counts = Counter(each.state for each in healths)
-    expected = len(healths) - counts[states.OPTED_OUT]
+    counts.update(
+        states.OPTED_OUT if each.reason in (EXCLUDED, TEMPORARY) else states.UNMANAGED
+        for each in unprotected
+        if (each.namespace, each.claim) not in claimed_volumes(view)
+    )
+    expected = counts.total() - counts[states.OPTED_OUT]
     if counts[states.NO_TARGET]:
         noun = "volume is" if expected == 1 else "volumes are"
         line = f"{expected} {noun} NOT backed up: set a target with `orchestr8 backup target set URL`"
@@ -181,6 +189,7 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
         others = {
             states.CHANGED: "changed during a live copy",
             states.PENDING: "waiting for the first backup",
+            states.UNMANAGED: "cannot be backed up",
             states.OPTED_OUT: "opted out",
         }
         line = ", ".join([*parts, *(f"{counts[state]} {words}" for state, words in others.items() if counts[state])])
@@ -188,4 +197,4 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
         claims = claimed_volumes(view).items()
         gaps = (describe_gap("/".join(key), states.status_in(target, each.volume)) for key, each in claims)
         line = "; ".join([line, *list(filter(None, gaps))[:_LISTED_SEPARATELY]])
-    return {"states": dict(sorted(counts.items())), "line": line}
+    return {"states": dict(sorted(counts.items())), "line": line, "unprotected": msgspec.to_builtins(unprotected)}

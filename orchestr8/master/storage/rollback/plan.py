@@ -28,6 +28,7 @@ from orchestr8.master.storage.rollback.claims import (
 from orchestr8.master.storage.rollback.notes import Workload
 from orchestr8.master.storage.rollback.points import RestorePoint, RestorePoints
 from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
+from orchestr8.master.volume_rules.unprotected import unprotected_among
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, SnapshotInfo, SnapshotReference
 from orchestr8.store.view import View
 
@@ -142,6 +143,7 @@ async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]
         "takenFor": plan.snapshot.note["workload"],
         "claims": [describe_claim(each) for each in plan.claims],
         "skipped": plan.skipped,
+        "kept": [each.describe() for each in unprotected_among(view, [plan.workload, *followers]) if not each.claim],
         "restarted": sorted(restarted if plan.revision.is_current else restarted | {name}),
         "newerImages": notes.changed_since(plan.snapshot, [each for each in others if each not in followers]),
         "unfinished": plan.unfinished is not None,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 
 from orchestr8.api.storage.volume import RESTORE_PENDING
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import restored_cluster
 
@@ -29,9 +31,10 @@ def slept(monkeypatch):
     return slept
 
 
-def cluster_with(objects, copies=()):
+def cluster_with(objects, copies=(), **more_routes):
     objects = {"namespaces": [{"metadata": {"name": "shop"}}], **objects}
     routes = {"clones": {"items": copies}, "states": {"built": {"isCurrent": True, "reason": "ImageMissing"}}}
+    routes |= more_routes
     return SimpleNamespace(
         find=str,
         list=lambda plural, namespace, **query: objects.get(plural, ()),
@@ -61,6 +64,23 @@ def test_copies_are_mentioned_but_not_awaited(slept, capsys, preview, words):
     objects = {"deployments": [DATABASE], "pods": [POD], "ingresses": [INGRESS], "loadedimages": [IMAGE], **LOST_VOLUME}
     restored_cluster.wait_until_serving(cluster_with(objects, [{"name": "shop", "preview": preview}]))
     assert not slept and words in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("reason", ["Unsupported", "Excluded"])
+def test_site_that_may_lack_its_data_is_not_called_serving(slept, capsys, monkeypatch, reason):
+    monkeypatch.setattr(restored_cluster, "site_problem", lambda report: "")
+    ingresses, reports = [], {}
+    for name in ("forge", "blog"):
+        metadata = {"namespace": "shop", "labels": {APPLICATION_LABEL: name}}
+        ingresses.append({"metadata": metadata, "spec": {"rules": [{"host": name}]}})
+        reports[name] = {"enabled": True, "problems": {"w1": ""}, "taken": "", "issuer": "ca", "url": f"https://{name}"}
+    data = {"namespace": "shop", "place": "host path /srv/git", "workload": "deployment/forge", "reason": reason}
+    status = {"volumeBackups": {"unprotected": [data | {"isOnHost": True, "applications": ["forge"]}]}}
+    with pytest.raises(Failure, match="incomplete") if reason == "Unsupported" else nullcontext():
+        restored_cluster.wait_until_serving(cluster_with({"ingresses": ingresses}, status=status, **reports))
+    printed = " ".join(capsys.readouterr().out.split())
+    assert "not restored: host path /srv/git of deployment/forge" in printed and "complete" not in printed
+    assert "serving https://blog" in printed and "serving https://forge" not in printed
 
 
 @pytest.mark.parametrize("namespaces", [[], [{"metadata": {"name": "shop", "deletionTimestamp": "2027-01-01"}}]])
