@@ -32,7 +32,7 @@ def release(cluster, version, options=""):
 
 
 @pytest.fixture
-def shop(tmp_path, inline_threads, monkeypatch, autojump_clock):
+def shop(tmp_path, inline_threads, monkeypatch):
     monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",), start=writing("row")))
     monkeypatch.setattr("orchestr8.worker.agent.storage.disk_keeper.PERIODIC_SNAPSHOT_SECONDS", INTERVAL)
 
@@ -74,7 +74,7 @@ async def grant(cluster, role):
 
 
 @pytest.mark.parametrize("seed", seeds(1))
-async def test_hundred_destructive_commands_of_an_editor_are_rewound(shop, seed):
+async def test_hundred_destructive_commands_of_an_editor_are_rewound(shop, seed, autojump_clock):
     async with shop() as cluster:
         editor, at, record = await grant(cluster, "edit"), await settled_time(cluster), await observe(cluster)
         bad = cluster.push("registry.test/shop:bad", writing("garbage"))
@@ -92,7 +92,7 @@ async def test_hundred_destructive_commands_of_an_editor_are_rewound(shop, seed)
         await check_returned_to(cluster, record)
 
 
-async def test_rewind_is_previewed_and_undone(shop):
+async def test_rewind_is_previewed_and_undone(shop, autojump_clock):
     async with shop() as cluster:
         at, first = await settled_time(cluster), await observe(cluster)
         await cluster.run("""patch secret/keys -p '{"stringData": {"KEY": "hunter2"}}'""")
@@ -118,7 +118,7 @@ async def test_rewind_is_previewed_and_undone(shop):
 
 
 @pytest.mark.slow
-async def test_flood_of_changes_spares_the_settled_version(shop, monkeypatch):
+async def test_flood_of_changes_spares_the_settled_version(shop, monkeypatch, autojump_clock):
     monkeypatch.setattr("orchestr8.master.history.recorder.REVISION_BOUNDS", Bounds(30, 10**7, 4, 10**6))
     monkeypatch.setattr("orchestr8.master.history.ledger._SETTLED_MILLIS", 1000 * INTERVAL)
     async with shop() as cluster:
@@ -134,7 +134,7 @@ async def test_flood_of_changes_spares_the_settled_version(shop, monkeypatch):
 
 
 @pytest.mark.slow
-async def test_failure_halfway_returns_to_the_present(shop, monkeypatch):
+async def test_failure_halfway_returns_to_the_present(shop, monkeypatch, autojump_clock):
     async with shop() as cluster:
         at = await settled_time(cluster)
         await cluster.run(release(cluster, "v2"))
@@ -155,7 +155,7 @@ async def test_failure_halfway_returns_to_the_present(shop, monkeypatch):
 
 
 @pytest.mark.slow
-async def test_volume_without_snapshots_uses_its_backup(shop):
+async def test_volume_without_snapshots_uses_its_backup(shop, autojump_clock):
     async with shop(volume="--volume /data --storage-class local") as cluster:
         at, present = await settled_time(cluster), await observe(cluster)
         refusal = await cluster.fail(f"rollback app/shop --at {at} --yes", 4)
@@ -177,7 +177,7 @@ async def test_volume_without_snapshots_uses_its_backup(shop):
 
 
 @pytest.mark.slow
-async def test_deleted_application_returns_with_the_leader_killed_at_every_fourth_step(shop):
+async def test_deleted_application_returns_with_the_leader_killed_at_every_fourth_step(shop, autojump_clock):
     async with shop(masters=3) as cluster:
         at, record = await settled_time(cluster), await observe(cluster)
         for step in cluster.every_step():
