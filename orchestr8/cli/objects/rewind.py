@@ -49,7 +49,7 @@ def _describe_result(name: str, plan: Document) -> str:
     at = local_time(plan["at"])
     others = [f"claim {each['claim']} to {time}" for each in plan["data"] if (time := local_time(each["at"])) != at]
     parts = ", ".join([f"its objects to {at}", *others])
-    if plan.get("kept"):
+    if plan.get("isPartial"):
         return f"app/{name} went back only in part: {parts}"
     return f"app/{name} rewound: {parts}" if others else f"app/{name} rewound to {at}"
 
@@ -60,7 +60,7 @@ def _describe_plan(name: str, namespace: str, plan: Document) -> Iterator[str]:
     for each in plan["data"]:
         since = local_time(each["at"])
         yield f"Claim {each['claim']} is restored from {each['origin']}. Its writes since {since} are set aside."
-    yield from plan.get("kept", ())
+    yield from plan.get("remarks", ())
     yield f"Requests are held for up to a minute while these restart: {', '.join(plan['restarted']) or 'none'}."
     if plan["pausesBranch"]:
         yield f"Pushes are not released until you run: orchestr8 source sync {name} -n {namespace}"

@@ -62,7 +62,7 @@ class _State(msgspec.Struct, frozen=True, kw_only=True):
     workloads: list[Key]
     claims: list[str]
     data: list[EarlierClaimData]
-    kept: list[str] = []
+    remarks: list[str] = []
     point: str = ""
     had_data: list[str] = []
     done: int = 0
@@ -94,7 +94,7 @@ class _Rewind:
             workloads=plan.workloads,
             claims=plan.claims,
             data=plan.data,
-            kept=plan.kept,
+            remarks=plan.remarks,
         )
         await run.commit(state, lambda _: None)
 
@@ -113,7 +113,7 @@ class _Rewind:
             await propose_steps(run.deps, lambda view: outdate_jobs_step(view, self._namespace, oldest))
             await self._save(partial(pause_step, api, self._name), is_starting=True)
         await self._start()
-        for sentence in self._state.kept:
+        for sentence in self._state.remarks:
             run.print(RESULT, sentence)
         run.print(RESULT, f"To undo this rewind: {_undo_command(run)}")
         await run.write(result={"undoPoint": self._state.point}, served=await self._expected_to_serve())

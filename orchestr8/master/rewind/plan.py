@@ -73,7 +73,7 @@ class RewindParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class RewindPlan:
     """``wanted`` has None for the objects that did not exist. ``workloads`` stop, and ``claims`` get a snapshot.
 
-    ``kept`` has a sentence for each piece of data that does not go back.
+    ``kept`` has a sentence for each piece of data that does not go back, although the application had it then.
     """
 
     name: str
@@ -84,6 +84,15 @@ class RewindPlan:
     changes: list[ObjectChange] = dataclasses.field(default_factory=list)
     data: list[EarlierClaimData] = dataclasses.field(default_factory=list)
     kept: list[str] = dataclasses.field(default_factory=list)
+
+    @property
+    def later_claims(self) -> list[str]:
+        return sorted({*self.claims} - {key.name for key in self.wanted if key.kind == CLAIM})
+
+    @property
+    def remarks(self) -> list[str]:
+        later = (f"Claim {each} is left as it is: the application did not use it then." for each in self.later_claims)
+        return [*self.kept, *later]
 
     @property
     def token(self) -> str:
@@ -131,11 +140,6 @@ async def plan_rewind(api: RequesterApi, name: str, parameters: RewindParameters
     running = {label_of(each.key) for each in stored if not is_opted_out(each.obj.metadata.annotations)}
     for data in (each for each in unprotected if not each.claim):
         _leave(plan, data, must_ask=not parameters.is_undo and data.workload in running)
-    plan.kept += (
-        f"Claim {each} is left as it is: the application did not use it at that time."
-        for each in plan.claims
-        if Key(CLAIM, api.namespace, each) not in plan.wanted
-    )
     for key, wanted in plan.wanted.items():
         if key.kind == CLAIM and (wanted or (parameters.is_undo and now.find(key))):
             await _add_data(

@@ -103,7 +103,9 @@ async def test_rewind_is_refused_until_it_is_excluded_and_then_names_it(start, a
         await cluster.run(deploy(cluster, "v2"))
         refusal = await cluster.fail(line := f"rollback app/shop --at {at} --yes", 4)
         assert f"{PLACE} has no earlier data" in refusal and served(cluster) == ["v2"]
-        assert "app/plain rewound to" in await say(cluster, f"rollback app/plain --at {at} --yes")
+        await cluster.run(f"deploy --image registry.test/plain:1 {VOLUME}")
+        printed = await say(cluster, f"rollback app/plain --at {at} --yes")
+        assert "app/plain rewound to" in printed and printed.count("Claim plain-data is left as it is") == 2
 
         await cluster.run(refusal.partition("first run: orchestr8 ")[2])
         printed = await say(cluster, line)

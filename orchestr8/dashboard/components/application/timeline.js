@@ -44,7 +44,7 @@ async function rewind(app, to) {
       ({ claim, origin, at }) =>
         `Claim ${claim} is restored from ${origin}. Its writes since ${format(at)} are set aside.`,
     ),
-    ...(plan.kept ?? []),
+    ...(plan.remarks ?? []),
     `Requests are held for up to a minute while these restart: ${plan.restarted.join(", ") || "none"}.`,
     plan.pausesBranch && "Pushes are not released until you sync the source.",
   ];
@@ -60,7 +60,7 @@ async function rewind(app, to) {
   ];
   const title = `Rewind ${name} to ${format(plan.at)}`;
   if (!(await dialog({ title, body, submit: "Rewind", danger: true, wide: true, run }))) return;
-  const outcome = plan.kept?.length ? `went back only in part. ${plan.kept.join(" ")}` : "was rewound.";
+  const outcome = plan.isPartial ? `went back only in part. ${plan.remarks.join(" ")}` : "was rewound.";
   announce(`${name} ${outcome} You can undo that in its timeline.`);
   redrawPage();
 }
