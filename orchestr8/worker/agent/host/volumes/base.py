@@ -7,8 +7,8 @@ named after its PersistentVolume. Backups and moves transfer a tar of the direct
 
 from __future__ import annotations
 
-import datetime as dt
 import contextlib
+import datetime as dt
 import errno
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
