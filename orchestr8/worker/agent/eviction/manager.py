@@ -2,7 +2,7 @@
 
 Each measurement shows the effect of the previous action. Under disk pressure, node/disk_space.py first frees what can
 be made again. Then go the pods that fill the disk, the trash that has a full copy elsewhere, other large pods, and last
-the trash that has none (trash_choice.py). Pods are evicted one at a time, each after the previous is gone.
+the trash that has none. Pods are evicted one at a time, each after the previous is gone.
 thresholds.py decides which resource is low, and ranking.py picks the pod.
 Source: Kubernetes, "Node-pressure Eviction".
 """
@@ -190,7 +190,11 @@ class EvictionManager:
         now = self._context.clock.monotonic_seconds()
         if now - self._stuck_since.setdefault(short.threshold.signal, now) < ONLY_COPY_SECONDS:
             return False
-        entry = await self._trash.find_only_copy(self.directory_of(short), short)
+        missing, counts_inodes = (
+            short.threshold.missing(short.level, reclaiming=False),
+            short.threshold.resource == "inodes",
+        )
+        entry = await self._trash.find_only_copy(self.directory_of(short), missing, counts_inodes=counts_inodes)
         return entry is not None and await self._trash.evict(entry)
 
     async def _evict_first(self, short: Shortage, candidates: list[Candidate], tasks: Mapping[str, PodTask]) -> bool:

@@ -31,11 +31,10 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream
 from orchestr8.rpc.methods.volumes import TRASH_EXPIRE, TRASH_LIST, TRASH_PURGE
 from orchestr8.rpc.service import RpcService
-from orchestr8.worker.agent.eviction.thresholds import Shortage
-from orchestr8.worker.agent.eviction.trash_choice import choose_only_copy, has_moved, is_backed_up
 from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed, VolumeHost
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.storage.transfer import reporting_failures
+from orchestr8.worker.agent.storage.trash_choice import choose_only_copy, has_moved, is_backed_up
 
 DEFAULT_RETENTION_SECONDS = 7 * 86_400.0
 
@@ -75,10 +74,10 @@ class TrashKeeper:
                 return entry
         return None
 
-    async def find_only_copy(self, directory: str, short: Shortage) -> TrashEntry | None:
-        """Return the next entry that must go to end the shortage, if the trash can end it."""
-        entries = await self._evictable(directory)
-        return choose_only_copy(short, [(each, await self._measure(each)) for each in entries])
+    async def find_only_copy(self, directory: str, missing: int, *, counts_inodes: bool) -> TrashEntry | None:
+        """Return the next entry that must go to free the ``missing`` bytes or inodes, if the trash holds that many."""
+        measured = [(each, await self._measure(each)) for each in await self._evictable(directory)]
+        return choose_only_copy(measured, missing, counts_inodes=counts_inodes)
 
     async def evict(self, entry: TrashEntry) -> bool:
         return await self._delete(entry, is_evicted=True)

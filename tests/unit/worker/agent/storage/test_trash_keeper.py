@@ -8,7 +8,6 @@ import trio
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.core.events import EventReport, PurgedData
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.worker.agent.eviction.thresholds import Shortage, SignalLevel, Threshold
 from orchestr8.worker.agent.storage.trash_keeper import TRASH_CHECK_SECONDS, TrashKeeper
 from tests.fakes.trash import FakeTrash
 
@@ -73,14 +72,12 @@ async def test_entries_on_an_export_age_by_whole_intervals_whichever_node_is_ask
 async def test_pressure_evicts_the_oldest_entry_first_and_never_a_pinned_one():
     trash, events = trash_of(new=0, old=DAY, pinned=2 * DAY), []
     keeper = keeper_of(trash, events)
-    threshold = Threshold(signal="nodefs.inodesFree", amount="1", hard=True)
-    short = Shortage(threshold=threshold, level=SignalLevel(100, 0), missing=1)
     assert await keeper.find_redundant("") is None
-    assert await keeper.find_only_copy("/elsewhere", short) is None
-    assert await keeper.evict(await keeper.find_only_copy("", short))
+    assert await keeper.find_only_copy("/elsewhere", 1, counts_inodes=True) is None
+    assert await keeper.evict(await keeper.find_only_copy("", 1, counts_inodes=True))
     assert claims(trash) == {"new", "pinned"}
     assert events[0].purged.name == "old"
     assert events[0].message.endswith("claim shop/old was removed from the trash; it had no backup")
-    assert await keeper.evict(await keeper.find_only_copy("", short))
-    assert await keeper.find_only_copy("", short) is None
+    assert await keeper.evict(await keeper.find_only_copy("", 1, counts_inodes=True))
+    assert await keeper.find_only_copy("", 1, counts_inodes=True) is None
     assert claims(trash) == {"pinned"}

@@ -3,9 +3,8 @@ import datetime as dt
 import pytest
 
 from orchestr8.api.storage.trash_entry import DELETED, TrashEntry, TrashOrigin
-from orchestr8.worker.agent.eviction.thresholds import Shortage, SignalLevel, Threshold
-from orchestr8.worker.agent.eviction.trash_choice import choose_only_copy
 from orchestr8.worker.agent.host.volumes.base import TrashContents
+from orchestr8.worker.agent.storage.trash_choice import choose_only_copy
 
 THEN = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 
@@ -22,12 +21,10 @@ THEN = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
     ],
 )
 def test_only_data_that_is_needed_to_end_the_shortage_goes(signal, sizes, chosen):
-    threshold = Threshold(signal=f"nodefs.{signal}", amount="100", hard=True, reclaim="900")
-    short = Shortage(threshold=threshold, level=SignalLevel(10_000, 0), missing=1000)
     entries = []
     for name, size in sizes.items():
         origin = TrashOrigin(volume=name, reason=DELETED, last_backup_at=THEN if name == "outdated" else None)
         contents = TrashContents(size_bytes=size, inodes=1, changed_at=THEN)
         entries.append((TrashEntry(id=name, origin=origin, trashed_at=THEN), contents))
-    entry = choose_only_copy(short, entries)
+    entry = choose_only_copy(entries, 100, counts_inodes=signal == "inodesFree")
     assert (entry and entry.id) == chosen

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 from orchestr8.api.storage.trash_entry import MOVED, TrashEntry, TrashOrigin
 from orchestr8.api.storage.volume import DISCARDED
-from orchestr8.worker.agent.eviction.thresholds import Shortage
 from orchestr8.worker.agent.host.volumes.base import TrashContents
 
 
@@ -21,15 +20,16 @@ def is_backed_up(origin: TrashOrigin, contents: TrashContents) -> bool:
     return last is not None and contents.changed_at is not None and contents.changed_at < last.at
 
 
-def choose_only_copy(short: Shortage, entries: Sequence[tuple[TrashEntry, TrashContents]]) -> TrashEntry | None:
-    """Return the next entry whose loss is needed to end the shortage, or None if not even all of them would end it.
+def choose_only_copy(
+    entries: Sequence[tuple[TrashEntry, TrashContents]], missing: int, *, counts_inodes: bool
+) -> TrashEntry | None:
+    """Return the next entry whose loss is needed to free the ``missing`` amount, or None if all would not suffice.
 
     ``entries`` is oldest first. Those with an outdated backup go before those with none.
     """
-    counts_inodes = short.threshold.resource == "inodes"
     ordered = sorted(entries, key=lambda pair: pair[0].origin.last_backup_at is None)
     amounts = [contents.inodes if counts_inodes else contents.size_bytes for _, contents in ordered]
-    surplus = sum(amounts) - short.threshold.missing(short.level, reclaiming=False)
+    surplus = sum(amounts) - missing
     if surplus < 0:
         return None
     needed = None
