@@ -51,9 +51,10 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         deploy = ("deploy", "--name=notes", "--port=8080", "--volume=/data", "--storage-class=disk", "-e", "MODE=red")
         for image in (WEB, WEB2, BUSYBOX):  # the last one exits at once
             cli(*deploy, "--image", image, check=image != BUSYBOX)
-        expect(row(tab, "Applications", "notes")).to_contain_text("web:2Healthynever")
+        expect(row(tab, "Applications", "notes")).to_contain_text("web:2Healthynot backed up")
         row(tab, "Applications", "notes").get_by_role("link", name="notes").click()
         expect(fact(tab, "Latest release")).to_contain_text("Failed")
+        expect(fact(tab, "Not backed up")).to_contain_text("claim notes-data (the cluster has no backup target)")
         tab.check_accessibility()
 
         viewer = visit("viewer", "apps/home/notes")
