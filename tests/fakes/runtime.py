@@ -42,6 +42,7 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.logs import Formatter
+from tests.fakes.anonymous_volumes import FakeAnonymousVolumes
 from tests.fakes.images import FakeImages
 from tests.fakes.processes import EXIT_CODE_SIGKILL, Process
 from tests.fakes.sessions import FakeAttachment, FakeExec
@@ -95,6 +96,7 @@ class FakeRuntime:
         self._random = random
         self._names = NameGenerator(random)
         self.images = FakeImages(self._verb, self._names, self._images_in_use)
+        self.anonymous_volumes = FakeAnonymousVolumes(self._anonymous_paths, self._is_running)
         self.stats = FakeStats(self._verb, self._running)
         self._sandboxes: dict[str, Sandbox] = {}
         self._containers: dict[str, _Container] = {}
@@ -178,7 +180,10 @@ class FakeRuntime:
     async def mount_image(self, sandbox: Sandbox, volume: str, image: str) -> str:
         await self._verb("mount_image")
         if (sandbox.id, volume) not in self._mounted:
-            if sandbox.id not in self._sandboxes or image not in self.images.here:
+            if sandbox.id not in self._sandboxes or image not in {
+                *self.images.here,
+                *(each.id for each in self.images.here.values()),
+            }:
                 raise RuntimeFailed(f"{image}: image not known")
             self._mounted[(sandbox.id, volume)] = image
         return f"/fake/images/{sandbox.id}/{volume}"
@@ -366,11 +371,22 @@ class FakeRuntime:
 
     def _appender(self, container: _Container) -> Callable[[str, bytes], None]:
         def append(path: str, data: bytes) -> None:
+            if container.state.id in self._containers and self.anonymous_volumes.append(container.state.id, path, data):
+                return
             for mount in container.spec.mounts:
                 if path.startswith(f"{mount.target}/"):
                     self.append_to_mount(mount.source, data)
 
         return append
+
+    def _anonymous_paths(self, container_id: str) -> list[str]:
+        if (container := self._containers.get(container_id)) is None:
+            raise ContainerNotFound(f"no container {container_id}")
+        image, mounted = self.images.here.get(container.spec.image), {each.target for each in container.spec.mounts}
+        return [path for each in (image.volumes if image else ()) if (path := each.rstrip("/")) not in mounted]
+
+    def _is_running(self, container_id: str) -> bool:
+        return container_id in self._containers and self._containers[container_id].process is not None
 
     def _drop(self, container_id: str) -> None:
         container = self._containers.pop(container_id)

@@ -15,6 +15,7 @@ from orchestr8.applications.update import writable_volumes
 from orchestr8.compose.coolify.generated import GENERATED_FOR
 from orchestr8.errors import Conflict
 from orchestr8.master.applications import command, followers, rollout
+from orchestr8.master.applications.carry_over import carry_over_files
 from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.planners.base import PlannerInputs
@@ -39,6 +40,9 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
         await sites.open(session, HostChange.of(request.application))
     plan = await planner.prepare(session)
     checked = await check_release(planner, plan)
+    if request.is_for_container and await carry_over_files(session, checked):
+        await rollout.wait_for_held_requests(session, inputs.ingress)
+        checked = await check_release(planner, plan := await planner.plan())
     if request.project is not None:
         for name, host in plan.other_sites:
             await ReleaseSites(session, name).check(HostChange(host))

@@ -21,8 +21,11 @@ from orchestr8.api.cluster.drain import (
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import NOTE, RESULT, TIMED_OUT, WARNING
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.image_volumes import ephemeral_paths
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Orchestr8Error
+from orchestr8.master.apiserver.admission.unclaimed_files import describe_endangered, is_main_deployment
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.drain.holds import PodMove, move_pods, plan_holds
 from orchestr8.master.drain.session import DrainSession
@@ -92,8 +95,18 @@ async def _select_pods(session: DrainSession, node: str) -> list[PodDocument]:
     selection = select_pods(node, pods, options.rules, session.deps.clock.now(), has_daemon_set)
     if selection.refusal:
         raise OperationFailed(selection.refusal)
+    if not options.delete_empty_dir_data:
+        await _check_unclaimed_files(session, node, {each["metadata"]["namespace"] for each in selection.pods})
     session.run.print(WARNING, *selection.warnings)
     return selection.pods
+
+
+async def _check_unclaimed_files(session: DrainSession, node: str, namespaces: set[str]) -> None:
+    for main in (each for name in sorted(namespaces) for each in session.view.list(Deployment, name)):
+        if is_main_deployment(main) and (
+            problem := await describe_endangered(session.deps, main, ephemeral_paths(codec.to_builtins(main)), node)
+        ):
+            raise OperationFailed(f"cannot drain {node}, because {problem}, or drain with --delete-emptydir-data")
 
 
 async def _remove_pod(session: DrainSession, eviction: _Eviction) -> None:

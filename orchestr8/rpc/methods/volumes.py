@@ -140,3 +140,31 @@ SNAPSHOT_ROLL_BACK = RpcStream[SnapshotReference, None, Empty]("snapshot.roll_ba
 TRASH_LIST = RpcStream[TrashListRequest, None, TrashListResponse]("trash.list", MASTERS)
 TRASH_PURGE = RpcStream[TrashPurgeRequest, None, Empty]("trash.purge", MASTERS)
 TRASH_EXPIRE = RpcStream[TrashListRequest, None, Empty]("trash.expire", MASTERS)  # ages an export's entries once
+
+
+class AnonymousQuery(msgspec.Struct, frozen=True):
+    pod_uid: str
+    container: str
+    ignored: tuple[str, ...] = ()  # paths
+
+
+class AnonymousVolume(msgspec.Struct, frozen=True):
+    """A VOLUME without a mount. ``has_own_files`` means that it may have files that the image lacks."""
+
+    path: str
+    has_own_files: bool
+    size_bytes: int
+
+
+class KeepRequest(msgspec.Struct, frozen=True):
+    """Keep an anonymous volume after its container is gone, until the claim has its files."""
+
+    pod_uid: str
+    container: str
+    path: str
+    claim_uid: str
+
+
+CARRIED_FROM = "orchestr8.io/carried-from"  # on the claim of a KeepRequest: the UID of the pod
+ANONYMOUS_LIST = RpcStream[AnonymousQuery, None, list[AnonymousVolume]]("anonymous_volume.list", MASTERS)
+ANONYMOUS_KEEP = RpcStream[KeepRequest, None, Empty]("anonymous_volume.keep", MASTERS)

@@ -60,6 +60,7 @@ from orchestr8.worker.agent.node.shutdown import Shutdown
 from orchestr8.worker.agent.node.static_pods import TasksByApiUid
 from orchestr8.worker.agent.pods import runtime_events
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate, adopt_links
+from orchestr8.worker.agent.pods.anonymous_volumes import anonymous_volume_service
 from orchestr8.worker.agent.pods.devices import DeviceManager, device_patterns
 from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
@@ -258,6 +259,7 @@ class _Agent:
         host, assignments = context.host, context.assignments
         api_tasks, wait_for_adoption = TasksByApiUid(tasks, assignments), self._pods.wait_for_adoption
         service = pod_stream_service(context.runtime, pod_network, api_tasks, context.clock, wait_for_adoption)
+        service.include(anonymous_volume_service(context.runtime, api_tasks, wait_for_adoption))
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)

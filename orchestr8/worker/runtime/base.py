@@ -268,7 +268,30 @@ class ExecSession(Attachment, Protocol):
         ...
 
 
+class AnonymousVolumes(Protocol):
+    """A container gets one for each VOLUME of its image without a mount. It is normally removed with the container."""
+
+    async def directories(self, container_id: str) -> dict[str, str]:
+        """Return the host directory for each path in the container."""
+        ...
+
+    async def keep(self, container_id: str, path: str, key: str) -> None:
+        """Keep the volume until ``release``, even across a reboot. It replaces any earlier one with this key."""
+        ...
+
+    async def find_kept(self, key: str) -> str:
+        """Return the kept volume's directory, or "". Raises RuntimeFailed while its container is running."""
+        ...
+
+    async def release(self, key: str) -> None:
+        """Remove the kept volume, unless its container still exists. An unknown key is ignored."""
+        ...
+
+
 class Runtime(Protocol):
+    @property
+    def anonymous_volumes(self) -> AnonymousVolumes: ...
+
     @property
     def images(self) -> ImageStore: ...
 

@@ -18,6 +18,7 @@ import trio
 from orchestr8.logs import get_logger
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.runtime import translate
+from orchestr8.worker.runtime.anonymous_volumes import PodmanAnonymousVolumes
 from orchestr8.worker.runtime.apparmor import DefaultProfile
 from orchestr8.worker.runtime.base import (
     LABEL_POD_UID,
@@ -98,6 +99,7 @@ class PodmanRuntime:
         self._client = client
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._publish_event)
+        self.anonymous_volumes = PodmanAnonymousVolumes(self._client, self._containers)
         self._pinned = PinnedSandboxes(self._client, run_dir.absolute() / "sandboxes")
         self._repair = PodmanRepair(self._client, self._pinned.remember)
         self._user_files = UserFiles(self._client, self._containers)

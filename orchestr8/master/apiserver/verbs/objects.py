@@ -35,6 +35,7 @@ from orchestr8.master.apiserver.admission.chain import AdmissionChain
 from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.apiserver.admission.hooks.dispatch import AdmissionHooks
 from orchestr8.master.apiserver.admission.preconditions import check_deletable
+from orchestr8.master.apiserver.admission.unclaimed_files import check_keeps_files
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -315,6 +316,7 @@ class ObjectHandler:
         async def decide(old: Any, view: View) -> Object | Removed:
             proposed = await propose(old)
             admitted = await chain.update(old, proposed, view)
+            await check_keeps_files(self._deps, old, admitted.obj, request.identity, dry_run=options.dry_run)
             admission_warnings.update(admitted.warnings)
             entries = proposed.metadata.managed_fields
             new = await run_in_thread_if_large(

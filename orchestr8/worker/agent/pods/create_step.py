@@ -34,6 +34,7 @@ from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.proxy_mounts import proxy_mounts
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
 from orchestr8.worker.agent.pods.security_context import NodeSecurity
+from orchestr8.worker.agent.volumes.kept_files import fill_from_kept
 from orchestr8.worker.agent.volumes.pod_volumes import image_volumes
 from orchestr8.worker.runtime.base import (
     LABEL_IMAGE,
@@ -67,6 +68,7 @@ class CreateStep:
         assert sandbox is not None  # sync.py never creates a container without a sandbox
         try:
             paths = {**observed.paths, **await self._node.volumes.image_paths(pod, container, sandbox)}
+            await fill_from_kept(self._context, pod, container, paths)
             await self._node.volumes.fill_from_image(pod, container, sandbox, paths)
             pod, container = await self._resolve_names(pod, container, sandbox)
         except RuntimeFailed as error:

@@ -83,6 +83,7 @@ def fill(volume: str, image_root: str, path: str) -> None:
             os.fchmod(target, stat.S_IMODE(original.st_mode))
             for entry in list(copy.iterdir()):
                 os.rename(entry, entry.name, dst_dir_fd=target)
+            os.fsync(target)  # the caller may delete the source
 
 
 def _copy(source: int, target: Path) -> None:
