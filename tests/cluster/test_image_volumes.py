@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import subprocess
 from collections.abc import Iterator
@@ -85,7 +86,16 @@ def test_files_of_an_unclaimed_volume_are_carried_over(cluster: Cluster, shell: 
     for command in ("set env app/vault A=c", "rollout restart deploy/vault", "rollout undo deploy/vault"):
         assert "has files in /vault" in " ".join(shell(command, 4).split())
 
-    shell(f"deploy --image {publish('2')}")
+    # This worker has no read-only path, because the application has no volume yet.
+    shell(f"create deployment clerk --from app/vault -- sh -c '{SLEEP}'")
+    shell("rollout status deploy/clerk")
+    shell.run("deploy/clerk", "echo report >/vault/report")
+    release = f"deploy --image {publish('2')}"
+    for command in re.findall(r"`orchestr8 ([^`]+)`", " ".join(shell(release, 4).split())):
+        shell(command.replace("./saved", f"{tmp_path}/saved"))
+    assert (tmp_path / "saved" / "report").read_text() == "report\n"
+    shell("rollout status deploy/clerk")
+    shell(release)
     found = shell.run("app/vault", "cat /vault/db; stat -c %u:%g:%a /vault/db; stat -c %u /vault; cat /vault/seed")
     assert found == ["precious", "closed", "closed", "7:8:600", "7", "1"]
     for worker in cluster.workers:

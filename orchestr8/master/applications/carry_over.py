@@ -185,7 +185,7 @@ async def _create_claim(session: ReleaseSession, pod: Pod, volume: ApplicationVo
             set_annotation(claim, key, value)
         claim = await session.write(claim)
         session.print_change((CLAIM, name), "created")
-    find = partial(present_volume, namespace=session.namespace, name=name)
+    find = partial(present_volume, namespace=session.namespace, claim=name)
     with trio.move_on_after(_BIND_SECONDS):
         while find(session.view) is None:
             await session.pause(f"creating the claim {name}")

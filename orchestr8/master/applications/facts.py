@@ -67,7 +67,7 @@ async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Do
             session.warn(*(f"using a node's copy of {app.image}, which may be old: {each}" for each in errors))
             return images.image_facts(result, policy)
         if result is None or not result.has_started:
-            session.warn(f"cannot read the digest and HEALTHCHECK of {app.image}: {_CANNOT_INSPECT}")
+            session.warn(f"cannot read the digest, VOLUME paths and HEALTHCHECK of {app.image}: {_CANNOT_INSPECT}")
             return None
         errors.append(result.message)
     hint = "check the image's name, the pull secrets, and spec.registries in `orchestr8 edit clustersettings cluster`"

@@ -114,7 +114,7 @@ async def test_each_refusal_names_a_way_that_keeps_the_files(tmp_path, autojump_
         await cluster.run("scale deploy/mail --replicas 0")
         await cluster.run("rollout status deploy/mail")
         await cluster.run(f"{release} --volume data-2:/data")
-        assert cluster.storage.read("shop-data-2") == ["old"]
+        assert cluster.storage.read("shop-data-2") == ["old", "old"], "it has started once more, on its claim"
 
 
 async def test_an_earlier_node_cannot_tell_so_only_an_ephemeral_path_passes(tmp_path, autojump_clock, monkeypatch):
