@@ -71,9 +71,9 @@ async def carry_over_files(session: ReleaseSession, checked: CheckedPlan) -> boo
     ignored = ephemeral_paths(planned)
     for worker in workers_of(session.view, live):
         if updated_follower(document := codec.to_builtins(worker), planned) != document:
-            for pod, volume in await _find_volumes(session, worker, ignored):
-                if volume.has_own_files:
-                    raise _refusal(pod, volume.path, save_command(pod, worker, volume.path))
+            for pod, each in await _find_volumes(session, worker, ignored):
+                if each.has_own_files:
+                    raise _refusal(pod, each.path, save_command(pod, worker, each.path))
     if not checked.changes_pods(key):
         return False
     found = await _find_volumes(session, live, [*ignored, *mounts_by_path(main_container(codec.to_builtins(live)))])

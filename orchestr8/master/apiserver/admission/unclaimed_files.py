@@ -21,7 +21,7 @@ from orchestr8.applications.objects import APPLICATION_LABEL, main_container
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_OPERATION, ACTING_RELEASE
-from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.rpc.methods.volumes import ANONYMOUS_LIST, AnonymousQuery, AnonymousVolume
 from orchestr8.store.view import View
@@ -99,8 +99,11 @@ def save_command(pod: Pod, deployment: Deployment, path: str) -> str:
     )
 
 
-async def check_keeps_files(deps: FeatureDeps, old: Any, new: Any, identity: Identity, *, dry_run: bool) -> None:
-    """Raise Conflict. Another operation is refused only in its dry run, because later it must be able to finish."""
+async def check_keeps_files(deps: ApiDeps, old: Any, new: Any, identity: Identity, *, dry_run: bool) -> None:
+    """Raise Conflict. Another operation is refused only in its dry run, because later it must be able to finish.
+
+    A release and its preview pass, because the release carries the files over.
+    """
     if not is_main_deployment(old) or new.spec.template == old.spec.template or deps.real is not None:
         return
     operations = identity.extra.get(ACTING_OPERATION, ())

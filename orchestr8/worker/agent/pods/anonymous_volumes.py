@@ -55,7 +55,7 @@ def anonymous_volume_service(
         if (found := await find(request.pod_uid, request.container)) is None:
             raise NotFound(f"container {request.container} has just been removed")
         await runtime.anonymous_volumes.keep(found[1].id, request.path, request.claim_uid)
-        await stream.send(Empty())
+        await stream.send(None)
 
     return RpcService(ANONYMOUS_LIST.streamed_by(describe), ANONYMOUS_KEEP.streamed_by(keep))
 

@@ -29,12 +29,12 @@ from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
 from orchestr8.worker.agent.pods.container_devices import prepare_devices
 from orchestr8.worker.agent.pods.container_spec import container_spec
+from orchestr8.worker.agent.pods.kept_files import fill_from_kept
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.proxy_mounts import proxy_mounts
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
 from orchestr8.worker.agent.pods.security_context import NodeSecurity
-from orchestr8.worker.agent.volumes.kept_files import fill_from_kept
 from orchestr8.worker.agent.volumes.pod_volumes import image_volumes
 from orchestr8.worker.runtime.base import (
     LABEL_IMAGE,

@@ -1,4 +1,4 @@
-"""Fill a claim from the anonymous volume that was kept for it (pods/anonymous_volumes.py)."""
+"""Fill a claim from the anonymous volume that was kept for it (anonymous_volumes.py)."""
 
 from __future__ import annotations
 
