@@ -44,4 +44,4 @@ and Service rules that its worker has written. The search has no replicated volu
 quotas, and its masters are not rebooted.
 """
 
-from tests.simulation.combinations import rewinds  # noqa: F401 - it registers its actions
+from tests.simulation.combinations import image_volumes, rewinds  # noqa: F401 - they register their actions

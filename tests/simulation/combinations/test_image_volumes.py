@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from tests.simulation import steady
-from tests.simulation.combinations import entrances, image_volumes, images  # noqa: F401 - it registers its action
+from tests.simulation.combinations import entrances, images
 from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import DATABASE, OK
 from tests.simulation.combinations.run import check, owned_cluster
