@@ -12,13 +12,15 @@ from msgspec.structs import replace
 from orchestr8.api.application import FollowedImage
 from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
-from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
+from orchestr8.applications.plan import WORKLOAD_KINDS, images_of, object_key
+from orchestr8.applications.update_labels import update_mode
 
 PINNED_IMAGES = "orchestr8.io/pinned-images"  # on a pod template: the digests that an update chose, and not the user
 _SEEN_MAX = 20
+_POSTGRES = r"postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?"
 # For the names of database servers, the tags that stay within a major version. For some, that has two numbers.
 _MAJOR_TAGS = {
-    r"postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?": r"^\d\d|pg\d\d",
+    _POSTGRES: r"^\d\d|pg\d\d",
     r"mariadb|mysql|percona(-server)?|mongo(db)?": r"^\d+\.\d",
     r"redis|valkey|couchdb|influxdb|cassandra|neo4j|clickhouse-server|elasticsearch|opensearch": r"^v?\d",
 }
@@ -28,6 +30,29 @@ def major_tag_pattern(workload: Document, image: str) -> str:
     """Return the pattern that the tag of a database server must contain, or "" for any other image."""
     name = workload["metadata"].get("labels", {}).get(ENGINE_LABEL) or image.rpartition("/")[2].partition(":")[0]
     return next((tags for names, tags in _MAJOR_TAGS.items() if re.fullmatch(names, name)), "")
+
+
+def runs_postgres(workload: Document, container: Document) -> bool:
+    """Also recognize a derived image with another name, by the place of its data."""
+    paths = [each["mountPath"] for each in container.get("volumeMounts", ())]
+    has_data = any(each.startswith(("/var/lib/postgresql", "/bitnami/postgresql")) for each in paths)
+    has_data |= any(each["name"] == "PGDATA" for each in container.get("env", ()))
+    return has_data or major_tag_pattern(workload, container["image"].partition("@")[0]) == _MAJOR_TAGS[_POSTGRES]
+
+
+def own_labels(workload: Document) -> Mapping[str, str]:
+    """Return what may hold the labels of update_labels.py: a Compose service's, or those that a user has added."""
+    template = workload["spec"]["template"]
+    return {**annotations_of(workload), **template.get("metadata", {}).get("labels", {}), **annotations_of(template)}
+
+
+def with_update(workload: Document, images: Mapping[str, str]) -> Document:
+    """Return the workload after an automatic update. It may share a tag with others, but be excluded itself."""
+    return with_pins(workload, images if _gets_updates(workload) else {})
+
+
+def _gets_updates(workload: Document) -> bool:
+    return update_mode(own_labels(workload)) == "release"
 
 
 def with_newest(image: FollowedImage, digests: Sequence[str], used: Collection[str], now: dt.datetime) -> FollowedImage:
@@ -62,6 +87,20 @@ def with_pins(workload: Document, images: Mapping[str, str]) -> Document:
             container["image"] = pins[tag] = images[tag]
             set_annotation(result["spec"]["template"], PINNED_IMAGES, " ".join(sorted(pins.values())))
     return result
+
+
+class RunningPins:
+    """The digests that a project's ``live`` objects run. ``others`` apply to the remaining tags."""
+
+    def __init__(self, live: Iterable[Document], others: Mapping[str, str]) -> None:
+        self._servers = {object_key(each): each for each in live if each["kind"] in WORKLOAD_KINDS}
+        self._others, self._shared = others, pinned_images(sorted(self._servers.values(), key=_gets_updates))
+
+    def apply(self, workload: Document) -> Document:
+        """A service that is excluded from updates must not get the digest of another one with its tag."""
+        own = pinned_images(filter(None, [self._servers.get(object_key(workload))]))
+        pins = {**self._others, **(self._shared if _gets_updates(workload) else {}), **own}
+        return with_pins(workload, pins) if pins else workload
 
 
 def pin_workloads(objects: Iterable[Document], images: Mapping[str, str]) -> list[Document]:

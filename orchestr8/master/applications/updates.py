@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import trio
 from msgspec.structs import replace
 
 from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
-from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
-from orchestr8.applications.followed_images import major_tag_pattern, pinned_images, with_newest, with_seen
+from orchestr8.applications.followed_images import major_tag_pattern, own_labels, pinned_images, with_newest, with_seen
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, release_target
+from orchestr8.applications.update_labels import update_mode
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import unfinished_requests
@@ -35,7 +35,7 @@ from orchestr8.master.operations.runner import StartedJob
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.object_state import is_active, pods_of
-from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
+from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
 from orchestr8.store.view import View
 from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.retries import Backoff
@@ -45,11 +45,15 @@ _AFTER_ERRORS = Backoff(60.0, 3_600.0)
 
 
 class _UsedTag(NamedTuple):
-    """``digests`` are those of the workload's pods and revisions. ``major`` is the pattern for a database's tag."""
+    """``digests`` are those of the workload's pods and revisions. ``major`` is the pattern for a database's tag.
+
+    ``labels`` has the workload's own ones, which take precedence over those of its image.
+    """
 
     pod: Pod | None
     digests: set[str]
     major: str
+    labels: Mapping[str, str]
 
 
 def is_from_registry(view: View, container: Container) -> bool:
@@ -70,7 +74,15 @@ def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
             tag, _, digest = (each.image or "").partition("@")
             if is_from_registry(seen.view, each) and (not digest or each.image in pinned):
                 digests = {digest, *(name.rpartition("@")[2] for name in names if name)}
-                yield tag, _UsedTag(pod, digests, major_tag_pattern(document, tag))
+                yield tag, _UsedTag(pod, digests, major_tag_pattern(document, tag), own_labels(document))
+
+
+def _followed_tags(seen: ObservedApplication) -> dict[str, list[_UsedTag]]:
+    """Return the users of each tag that an update would change, or else those that only monitor it."""
+    tags: dict[tuple[str, str], list[_UsedTag]] = {}
+    for name, used in sorted(_used_tags(seen), key=lambda each: each[1].pod is None):
+        tags.setdefault((update_mode(used.labels), name), []).append(used)
+    return {name: users for mode in ("monitor", "release") for (own, name), users in tags.items() if own == mode}
 
 
 class ImageFollower:
@@ -79,7 +91,7 @@ class ImageFollower:
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps, self._meta, self._options = deps, app.obj.metadata, app.spec.updates
         self._every_seconds, self._retry_at = app.spec.updates.every_seconds or 0, 0.0
-        self._answers: dict[str, tuple[float, int, NewestImage]] = {}  # with their expiry and the failures in a row
+        self._answers: dict[str, tuple[float, int, TagAnswer]] = {}  # with their expiry and the failures in a row
 
     async def run(self, _: StartedJob) -> None:
         while app := find_application(self._deps.store.view(), self._meta.namespace, self._meta.name):
@@ -90,7 +102,8 @@ class ImageFollower:
 
     async def _advance(self, app: Application, seen: ObservedApplication) -> None:
         deps, user = self._deps, self._find_user(app)
-        tags = dict(sorted(_used_tags(seen), key=lambda each: each[1].pod is not None))
+        users = _followed_tags(seen)
+        tags = {name: each[0] for name, each in users.items()}
         known = {each.name: each for each in app.status.images}
         last, self._retry_at = seen.releases[-1] if seen.releases else None, 0.0
         if last and last.status.error and last.status.error.reason == REHEARSAL_IMPOSSIBLE:  # no fault of the digests
@@ -98,7 +111,8 @@ class ImageFollower:
             for name, image in reveal(seen.view, last.spec.parameters["request"], ReleaseRequest).images.items():
                 tried = known.get(name, FollowedImage(name))
                 known[name] = replace(tried, seen=tuple(each for each in tried.seen if each not in image))
-        images = [await self._check(known.get(name, FollowedImage(name)), tags[name], user) for name in sorted(tags)]
+        checked = [await self._check(known.get(name, FollowedImage(name)), users[name], user) for name in sorted(tags)]
+        images = [each for each in checked if each is not None]
         # A project's images may only work together, but a database must not share their fate.
         due = [each for each in images if tags[each.name].pod and self._is_due(each)]
         due = [each for each in due if tags[each.name].major][:1] or (due if seen.project else due[:1])
@@ -115,7 +129,9 @@ class ImageFollower:
             step = TransactionStep(tuple(map(unchanged, objects)), tuple(map(put, objects)))
             await deps.store.propose(transaction(deps.names.uid(), [step]))
 
-    async def _check(self, image: FollowedImage, tag: _UsedTag, user: Identity | None) -> FollowedImage:
+    async def _check(self, image: FollowedImage, users: list[_UsedTag], user: Identity | None) -> FollowedImage | None:
+        """Return None if the labels of the image that runs exclude it."""
+        tag = users[0]
         if user is None:
             return replace(image, error="the user who turned on the updates has lost access: deploy with --every again")
         if not re.search(tag.major, parse(image.name).tag or ""):
@@ -130,22 +146,28 @@ class ImageFollower:
             seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
             expiry = trio.current_time() + (_AFTER_ERRORS.after(failures) if failures else seconds)
             self._answers[image.name] = expiry, failures, answer
+        modes = {update_mode({**(answer.labels or {}), **each.labels}) for each in users}
+        if "ignore" in modes:
+            return None
         if not answer.digests:
             return replace(image, error=answer.error or "the registry has no digest")
-        return with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
+        if answer.labels is None:
+            return replace(image, error=f"node {tag.pod.spec.node_name} needs an upgrade to read the image's labels")
+        newest = with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
+        return replace(newest, is_monitored="monitor" in modes)
 
-    async def _look_up(self, name: str, pod: Pod) -> NewestImage:
+    async def _look_up(self, name: str, pod: Pod) -> TagAnswer:
         node, lookup = pod.spec.node_name or "", TagLookup(pod.metadata.uid, name)
         try:
             with trio.fail_after(_LOOKUP_SECONDS):
                 async with IMAGES_RESOLVE.open_on(self._deps.sessions, node, lookup) as stream:
                     return await stream.receive()
         except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel):
-            return NewestImage(name=name, error=f"node {node} does not respond, or needs an upgrade")
+            return TagAnswer(name=name, error=f"node {node} does not respond, or needs an upgrade")
 
     def _is_due(self, image: FollowedImage) -> bool:
         view, clock, min_age = self._deps.store.view(), self._deps.clock, self._options.min_age_seconds
-        if image.since is None or image.error or unfinished_requests(view, self._meta.namespace):
+        if image.since is None or image.error or image.is_monitored or unfinished_requests(view, self._meta.namespace):
             return False
         is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None
         has_aged = not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age

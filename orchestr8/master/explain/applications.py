@@ -72,7 +72,10 @@ def explain_application(
         reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
         for image in (each for each in app.status.images if each.waiting and app.spec.updates.every_seconds):
-            found.lines.append(f"An update of {image.name} is waiting for its minimum age or the maintenance window.")
+            state = "is waiting for its minimum age, the maintenance window or another operation"
+            if image.is_monitored:
+                state = "is available, but a monitor-only label keeps it from being released"
+            found.lines.append(f"An update of {image.name} {state}.")
     for part in (parts := [obj] if members is None else members):
         found.subjects.add(_subject(part))
         if isinstance(part, Ingress):

@@ -181,4 +181,8 @@ class TagLookup(msgspec.Struct, frozen=True):
     image: str
 
 
-IMAGES_RESOLVE = RpcStream[TagLookup, None, NewestImage]("images.resolve", MASTERS)
+class TagAnswer(NewestImage, frozen=True, kw_only=True):
+    labels: dict[str, str] | None = None  # those of the pod's image that control updates; older workers send none
+
+
+IMAGES_RESOLVE = RpcStream[TagLookup, None, TagAnswer]("images.resolve", MASTERS)

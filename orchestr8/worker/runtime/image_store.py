@@ -23,9 +23,10 @@ class ImagePullFailed(Orchestr8Error):
 class Image(msgspec.Struct, frozen=True, kw_only=True):
     """An image on the node.
 
-    ``user`` is its default user, or "" for root, ``variables`` holds the names of its environment variables, and
-    ``volumes`` the paths of its VOLUME instructions; only ``find`` sets these three. ``digest`` is that of the manifest
-    that it was pulled with. ``used`` is whether any container uses it; only ``list`` sets it.
+    ``user`` is its default user, or "" for root, ``variables`` holds the names of its environment variables,
+    ``volumes`` the paths of its VOLUME instructions, and ``labels`` its LABELs; only ``find`` sets these four.
+    ``digest`` is that of the manifest that it was pulled with.
+    ``used`` is whether any container uses it; only ``list`` sets it.
     """
 
     id: str
@@ -34,6 +35,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     variables: frozenset[str] = frozenset()
     volumes: tuple[str, ...] = ()
+    labels: tuple[tuple[str, str], ...] = ()
     digest: str = ""
     used: bool = False
 

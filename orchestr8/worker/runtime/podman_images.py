@@ -310,6 +310,7 @@ def image(entry: Mapping[str, Any]) -> Image:
         user=str(entry.get("User") or ""),
         variables=frozenset(each.partition("=")[0] for each in (entry.get("Config") or {}).get("Env") or ()),
         volumes=tuple(sorted((entry.get("Config") or {}).get("Volumes") or ())),
+        labels=tuple(sorted(((entry.get("Config") or {}).get("Labels") or {}).items())),
         digest=str(entry.get("Digest") or ""),
         used=bool(entry.get("Containers")),
     )

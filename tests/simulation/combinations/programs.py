@@ -15,6 +15,7 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.applications import c_library
 from orchestr8.applications.databases import upgrade
 from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
@@ -47,6 +48,7 @@ class Version:
     crashes_after: int = 0  # this many direct requests
     has_started: bool = False
     migrations: int = 0  # how often its release command has started
+    is_rolled_back: bool = False  # the owner has gone back from it, and does not ask for it again
     is_untried: bool = False  # it was released while the application was scaled to zero
 
     @property
@@ -102,12 +104,14 @@ class Programs:
     """Starts the models, and connects them through the Service rules that each node has loaded.
 
     ``find_version`` maps an image to the application in it. ``other`` maps container names to further models.
-    ``on_broken_migration`` is called when a release command loses its database.
+    ``on_migration`` is called when a release command starts, and ``on_broken_migration`` when it loses its database.
     """
 
     def __init__(self, world: World, find_version: Callable[[str], Version | None], copy_seconds: float) -> None:
+        self.libraries: dict[str, str] = {}  # what c_library.SCRIPT prints in PostgreSQL's images, by digest
         self.other: dict[str, _Main] = {}
         self.on_broken_migration: Callable[[Program], None] = lambda program: None
+        self.on_migration: Callable[[Program], None] = lambda program: None
         self._world, self._find_version, self.copy_seconds = world, find_version, copy_seconds
         self._listeners: list[Program] = []
         for worker in world.workers.values():
@@ -208,6 +212,7 @@ class Programs:
         """Run several steps over one connection, and commit them together."""
         version, database = command.version, self._connect_to_database(command)
         version.migrations += 1
+        self.on_migration(command)
         for _ in range(_MIGRATION_STEPS):
             await trio.sleep(_MIGRATION_STEP_SECONDS)
             if database not in self.listeners():
@@ -244,7 +249,10 @@ class Programs:
         await trio.sleep(0.05)
         if script.argv[0] == "pg_isready":
             return await self._check(script)
-        if script.argv[-1] == upgrade.INSPECT:
+        if script.argv[-1] == c_library.SCRIPT:
+            digest = script.spec.image.partition("@")[2]
+            script.write("stdout", self.libraries.get(digest, "glibc 2.36").encode())
+        elif script.argv[-1] == upgrade.INSPECT:
             script.write("stdout", f"{script.read()[0]}\nsize 1000000\n".encode())
         elif script.argv[-1] == upgrade.OPEN:
             script.replace(each for each in script.read() if each != "closed")

@@ -6,10 +6,12 @@ import pytest
 import trio
 
 from orchestr8.api.operation import WATCH
+from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.programs import BUG, OK
+from tests.simulation.procedures import projects
 from tests.simulation.procedures.tags import finish_update, images, move
 from tests.support.problems.advice import fixes
 
@@ -67,5 +69,46 @@ def test_a_database_follows_its_tag(perform):
         await finish_update(cluster, 1)
         assert images(cluster, "db") == [newer]
         await cluster.run(f"database create postgres db --image {tag}")
+
+    perform(story)
+
+
+def move_base_system(owner, number, tag, libraries):
+    image = move(owner.cluster, number, tag)
+    owner.programs.libraries[image.partition("@")[2]] = libraries
+    return image
+
+
+def test_a_database_stays_with_its_c_library(perform):
+    async def story(owner):
+        cluster = owner.cluster
+        (tag,), pods = images(cluster, "db"), [each.metadata.uid for each in cluster.pods("db-")]
+        await cluster.patch("app shop", updates={"everySeconds": 60})
+        others = {"glibc 2.41": "glibc 2.41", "/lib/ld-musl-x86_64.so.1": "musl", "": "an unknown C library"}
+        for number, (output, name) in enumerate(others.items(), 1):
+            move_base_system(owner, number, tag, output)
+            await finish_update(cluster, number, "Failed")
+            assert f"has moved from glibc 2.36 to {name}," in (await cluster.problem("UpdateFailed"))["cause"]
+        assert [each.metadata.uid for each in cluster.pods("db-")] == pods
+
+    perform(story)
+
+
+@pytest.mark.slow
+def test_a_projects_own_server_stays_with_its_c_library(perform, tmp_path):
+    async def story(owner):
+        cluster, tag = owner.cluster, "registry.test/postgres:17"
+        await cluster.apply(projects.CLAIM)
+        first = move(cluster, 1, tag)
+        services = {CONTAINER: {"image": tag, "entrypoint": ["postgres"], "volumes": ["data:/data"]}}
+        line = projects.deploy(tmp_path, services, volumes=projects.VOLUMES).replace("--name shop", "--name forge")
+        await cluster.run(f"{line} --every 1m")
+        move_base_system(owner, 2, tag, "glibc 2.41")
+        await finish_update(cluster, 1, "Failed")
+        await cluster.run(line)
+        assert images(cluster, CONTAINER) == [first]
+        patched = move(cluster, 3, tag)
+        await finish_update(cluster, 2)
+        assert images(cluster, CONTAINER) == [patched]
 
     perform(story)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.projects import CLAIM, CRASH, VOLUMES, deploy
@@ -38,7 +39,9 @@ async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
         assert len(updates(cluster)) == 2 and images(cluster, "shop") == [first]
         assert [each["reason"] for each in await cluster.problems()] == ["UpdateFailed"]
         assert " ".join((await cluster.attempt("why app/shop")).output.split()).count("the rehearsal failed") == 1
-        assert "the rehearsal failed" in (await cluster.attempt(f"deploy --image {TAG}")).stderr
+        assert "has failed or was replaced" in (await cluster.attempt(f"deploy --image {TAG} -e A=1")).stderr
+        assert images(cluster, "shop") == [first]
+        assert "the rehearsal failed" in (await cluster.attempt(f"deploy --image {TAG} --again")).stderr
 
         await cluster.run(f"deploy --image {first}")
         move(cluster, 4)
@@ -125,3 +128,46 @@ async def test_the_old_version_keeps_its_digest_in_the_copy(tmp_path, autojump_c
         assert await cluster.wait_for("the copy starts", copied_images) == [first]
         await finish_update(cluster, 1)
         assert images(cluster, "web") == [second]
+
+
+WATCHTOWER = "com.centurylinklabs.watchtower."
+
+
+async def test_watchtowers_labels_exclude_a_service_even_if_it_shares_its_tag(tmp_path, autojump_clock):
+    ledger, feed = "registry.test/ledger:2", "registry.test/feed:2"
+    services = {
+        "site": {"image": TAG, "labels": [f"{WATCHTOWER}enable=true"]},
+        "twin": {"image": TAG, "labels": [f"{WATCHTOWER}no-pull=true"]},
+        "ledger": {"image": ledger, "labels": [f"{WATCHTOWER}enable=false"]},
+        "feed": {"image": feed, "labels": {f"{WATCHTOWER}monitor-only": True}},
+    }
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        first = {tag: move(cluster, 1, tag) for tag in (TAG, ledger, feed)}
+        await cluster.run(f"{(command := deploy(tmp_path, services))} --every 1m")
+        second = {tag: move(cluster, 2, tag) for tag in first}
+        await finish_update(cluster, 1)
+        for _ in range(2):
+            await trio.sleep(130)
+            assert [images(cluster, each) for each in services] == [[second[TAG]], *([each] for each in first.values())]
+            await cluster.run(command)
+        assert len(updates(cluster)) == 1 and not await cluster.problems()
+        listed = await cluster.run("get apps")
+        assert "feed:2" in listed and listed.count("ledger:2") <= 1
+        assert f"An update of {feed} is available" in await cluster.run("why app/shop")
+
+
+async def test_watchtowers_labels_on_an_image_apply_unless_the_service_overrides_them(tmp_path, autojump_clock):
+    other = "registry.test/other:2"
+    services = {"site": {"image": TAG, "labels": [f"{WATCHTOWER}enable=true"]}, "other": {"image": other}}
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        first = {tag: move(cluster, 1, tag) for tag in (TAG, other)}
+        for published in (each.runtime.images.published for each in cluster.world.workers.values()):
+            for name, each in published.items():
+                published[name] = each._replace(image=replace(each.image, labels=((f"{WATCHTOWER}enable", "false"),)))
+        await cluster.run(f"{deploy(tmp_path, services)} --every 1m")
+        await cluster.run(f"deploy --image {other} --name alone --every 1m")
+        second = {tag: move(cluster, 2, tag) for tag in first}
+        await finish_update(cluster, 1)
+        await trio.sleep(130)
+        assert [images(cluster, each) for each in (*services, "alone")] == [[second[TAG]], *[[first[other]]] * 2]
+        assert len(updates(cluster)) == 1 and not await cluster.problems()

@@ -14,9 +14,10 @@ import trio
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
 from orchestr8.api.pods.pod import Pod
+from orchestr8.applications.update_labels import LABELS
 from orchestr8.error_boundary import raising
 from orchestr8.rpc.methods import ReplyStream
-from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagLookup
+from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
@@ -27,7 +28,7 @@ CHECK_SECONDS = 6 * 3600.0
 RETRY_SECONDS = 900.0
 _TIMEOUT_SECONDS = 90.0
 _TAGS_MAX = 200
-_ERROR_CHARS = 200
+_ERROR_CHARS, _LABEL_CHARS = 200, 20
 
 
 class NewestImages:
@@ -49,10 +50,21 @@ class NewestImages:
     def report(self, local_images: Sequence[Image]) -> tuple[NewestImage, ...]:
         return tuple(_with_local_digest(each, local_images) for _, each in self._known.values())
 
-    async def _serve(self, request: TagLookup, stream: ReplyStream[NewestImage]) -> None:
+    async def _serve(self, request: TagLookup, stream: ReplyStream[TagAnswer]) -> None:
         if pod := self._assignments().pods().get(request.pod_uid):
             newest = await resolve_for_pod(self._store, self._assignments(), pod, request.image)
-            await stream.send(_with_local_digest(newest, await self._store.list()))
+            fields = msgspec.structs.asdict(_with_local_digest(newest, await self._store.list()))
+            await stream.send(TagAnswer(**fields, labels=await self._update_labels(pod, request.image)))
+
+    async def _update_labels(self, pod: Pod, tag: str) -> dict[str, str]:
+        """Return the labels of the pod's image that control updates. The node may have a mirror's name for it."""
+        names = {each.name for each in pod.spec.containers if (each.image or "").partition("@")[0] == tag}
+        references = [each.image_id for each in pod.status.container_statuses if each.name in names]
+        references += (parse(each.image or "").exact for each in pod.spec.containers if each.name in names)
+        for reference in filter(None, references):
+            if image := await self._store.find(reference):
+                return {name: text[:_LABEL_CHARS] for name, text in image.labels if name in LABELS}
+        return {}
 
     async def run(self) -> None:
         registries: tuple[RegistrySettings, ...] = ()
