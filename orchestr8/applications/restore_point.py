@@ -6,7 +6,9 @@ from collections.abc import Collection
 
 import msgspec
 
+from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey, PlannedWorkload, ReleasePlan, images_of
+from orchestr8.applications.update import writable_volumes
 
 
 class PlannedRestorePoint(msgspec.Struct, frozen=True):
@@ -14,6 +16,13 @@ class PlannedRestorePoint(msgspec.Struct, frozen=True):
 
     workload: ObjectKey
     new_image: str
+
+
+def written_claims(workload: Document) -> list[str]:
+    pod = workload["spec"]["template"]["spec"]
+    written = writable_volumes(pod)
+    sources = (each.get("persistentVolumeClaim") for each in pod.get("volumes", ()) if each["name"] in written)
+    return [each["claimName"] for each in sources if each and not each.get("readOnly")]
 
 
 def choose_restore_point(

@@ -135,6 +135,7 @@ def test_upgrade_rollback_and_old_commands(cluster, apps, released):
     old, new = partial(apps.run, released), partial(apps.run, [ORCHESTR8])
     valkey = f"--image {database_images.push(cluster, 'valkey:1')} --storage-class local"
     old(f"database create valkey cache {valkey}")
+    old("annotate pvc --all orchestr8.io/backup=false")  # the cache has no snapshots, and needs no restore point
     old(f"deploy {apps.shop('v1')} {SHOP_OPTIONS} --release-command 'echo migrated >>/data/log'")
     old(f"deploy {apps.shop('v2')}")
     old(f"deploy {apps.wiki('v1')} --host wiki.test")

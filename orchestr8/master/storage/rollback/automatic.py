@@ -45,12 +45,14 @@ async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) ->
         return None
     before, after = notes.images_of(old.spec.template.spec), notes.images_of(new.spec.template.spec)
     if before != after:
-        return await take_restore_point(deps, old, added=set(after) - set(before))
-    request = new.metadata.annotations.get(BEFORE_MIGRATION)
-    if not request or request == old.metadata.annotations.get(BEFORE_MIGRATION):
-        return None
-    upcoming = request.split()[1:]
-    return await take_restore_point(deps, old, next(iter(upcoming), ""), upcoming=upcoming)
+        failures = await take_restore_point(deps, old, added=set(after) - set(before))
+    else:
+        request = new.metadata.annotations.get(BEFORE_MIGRATION)
+        if not request or request == old.metadata.annotations.get(BEFORE_MIGRATION):
+            return None
+        upcoming = request.split()[1:]
+        failures = await take_restore_point(deps, old, next(iter(upcoming), ""), upcoming=upcoming)
+    return None if failures is None else await report_failures(deps, old, failures)
 
 
 async def take_restore_point(
@@ -60,8 +62,8 @@ async def take_restore_point(
     *,
     upcoming: Sequence[str] = (),
     added: Collection[str] = (),
-) -> list[str] | None:
-    """Snapshot the volumes of the workload's namespace. Return warnings, or None if no volume has snapshots.
+) -> Failures | None:
+    """Snapshot the volumes of the workload's namespace. Return the failures, or None if no volume has snapshots.
 
     ``migrating_image`` is the new image whose release command runs next. The point also serves later changes to the
     ``upcoming`` images. ``added`` are the images that the workload gets now.
@@ -82,6 +84,11 @@ async def take_restore_point(
             note |= {notes.MIGRATING_IMAGE: migrating_image[: notes.IMAGE_CHARS]} if migrating_image else {}
             note |= {_UPCOMING: " ".join(upcoming)[:_UPCOMING_CHARS]} if upcoming else {}
             failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]
+    return failures
+
+
+async def report_failures(deps: FeatureDeps, old: notes.Workload, failures: Failures) -> list[str]:
+    """Record an event about a change that proceeds without some snapshots, and return it as a warning."""
     if not failures:
         return []
     warning = (

@@ -1,0 +1,120 @@
+"""Save an application's data before a migration, or stop the release: as snapshots if possible, and else as backups."""
+
+from __future__ import annotations
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.operation import BACKUP, NOTE, REHEARSAL_IMPOSSIBLE, SUCCEEDED, WORK_FAILED
+from orchestr8.api.storage.backup_policy import ENABLED, is_opted_out
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume, is_locally_provisioned
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.plan import ReleasePlan
+from orchestr8.applications.restore_point import PlannedRestorePoint, written_claims
+from orchestr8.applications.variables import variable_references
+from orchestr8.compose.membership import application_of
+from orchestr8.master.applications.pods import find_workload
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.clones.record import find_copy
+from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.operations.route import operation_spec, start_child
+from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.master.storage.rollback.automatic import report_failures, take_restore_point
+from orchestr8.master.storage.rollback.claims import describe_failures, snapshot_claims
+from orchestr8.master.volume_rules.backup_target import read_target
+
+
+async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
+    """Back up the application's claims that cannot have snapshots. Raises OperationFailed.
+
+    It leaves out those that the user has excluded from backups, and the disposable data of a copy.
+    """
+    view, namespace = session.view, session.namespace
+    names = [
+        name
+        for name in sorted(_own_claims(session, plan).intersection(snapshot_claims(view, namespace)[1]))
+        if (claim := _with_data(session, name)) and not is_opted_out(claim.metadata.annotations)
+    ]
+    if not names or find_copy(view, namespace):
+        return
+    if read_target(view) is None:
+        raise _not_migrated(
+            session,
+            f"{', '.join(f'claim {each}' for each in names)} cannot have snapshots, and there is no backup target",
+            "set one with `orchestr8 backup target set URL`, or get snapshots with "
+            f"`orchestr8 volume move {names[0]} -n {namespace} --class disk --stop-pods`. "
+            + _opt_out(session, names[0]),
+        )
+    for name in names:
+        child = await start_child(session.run, operation_spec(BACKUP, name))
+        while (backup := find_operation(session.view, namespace, child)) and not backup.is_finished:
+            await session.pause(f"backing up claim {name} {backup.status.progress}".rstrip(), 0.2)
+        if backup is None or backup.status.phase != SUCCEEDED:
+            cause = f"the backup of claim {name} failed: {backup.status.message if backup else 'it was deleted'}"
+            hint = f"try again once `orchestr8 volume backup {name} -n {namespace}` works. {_opt_out(session, name)}"
+            raise _not_migrated(session, cause, hint)
+        restore = f"orchestr8 volume restore {name} -n {namespace} --from {backup.status.result['id']}"
+        session.run.print(
+            NOTE, f"Claim {name} has no snapshots, so it was backed up. To return to this data: {restore}"
+        )
+
+
+async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: PlannedRestorePoint) -> bool:
+    """Return whether the namespace has volumes with snapshots. Raises OperationFailed.
+
+    A migration may reach any server in the namespace, so only another application's claim may lack its snapshot.
+    """
+    running = find_workload(session.view, session.namespace, point.workload)
+    if not isinstance(running, Deployment | DaemonSet):
+        return False
+    session.run.progress.step("taking a snapshot")
+    if (failures := await take_restore_point(session.deps, running, point.new_image)) is None:
+        return False
+    foreign = _claims_of_neighbours(session) - _own_claims(session, plan)
+    if own := {name: why for name, why in failures.items() if name not in foreign and _with_data(session, name)}:
+        raise _not_migrated(
+            session,
+            describe_failures(own),
+            f"make room in the volume or bring its node back, and try again: see `orchestr8 why pvc/{min(own)} "
+            f"-n {session.namespace}`",
+        )
+    session.warn(*await report_failures(session.deps, running, failures))
+    return True
+
+
+def _own_claims(session: ReleaseSession, plan: ReleasePlan) -> set[str]:
+    """Return the claims to which the application and its databases write, before or after the release."""
+    members = ApplicationMembers(session.view, session.namespace, session.name)
+    workloads = [*map(codec.to_builtins, members.workloads), *(each.objects[-1] for each in plan.workloads)]
+    names = {name for each in workloads for _, name, _ in variable_references(each["spec"]["template"])}
+    found = (session.view.get(Deployment, session.namespace, name) for name in names)
+    databases = [codec.to_builtins(each) for each in found if each and DATABASE_LABEL in each.metadata.labels]
+    return {name for each in (*workloads, *databases) for name in written_claims(each)}
+
+
+def _claims_of_neighbours(session: ReleaseSession) -> set[str]:
+    view, namespace = session.view, session.namespace
+    workloads: list[Deployment | DaemonSet] = [*view.list(Deployment, namespace), *view.list(DaemonSet, namespace)]
+    labels = (each.metadata.labels for each in workloads if DATABASE_LABEL not in each.metadata.labels)
+    others = {name for each in labels if (name := application_of(each)) and name != session.name}
+    return {claim.metadata.name for name in others for claim in ApplicationMembers(view, namespace, name).claims}
+
+
+def _with_data(session: ReleaseSession, name: str) -> PersistentVolumeClaim | None:
+    """Return the claim, unless its node has yet to create its volume."""
+    claim = session.view.get(PersistentVolumeClaim, session.namespace, name)
+    volume = session.view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim else None
+    if volume is None or (is_locally_provisioned(volume) and DIRECTORY_CREATED not in volume.metadata.annotations):
+        return None
+    return claim
+
+
+def _opt_out(session: ReleaseSession, claim: str) -> str:
+    return f"If its data needs no backups at all: orchestr8 annotate pvc/{claim} -n {session.namespace} {ENABLED}=false"
+
+
+def _not_migrated(session: ReleaseSession, cause: str, hint: str) -> OperationFailed:
+    reason = REHEARSAL_IMPOSSIBLE if session.request.images else WORK_FAILED  # an update is then tried again
+    return OperationFailed(f"the migration was not run, because it has no restore point: {cause}", hint, reason)
