@@ -90,6 +90,8 @@ def test_pushes_are_released_superseded_and_undone(cluster, shop, tmp_path):
         assert re.search(f"{second[:7]} +Succeeded .* Make v2", cli("source", "list", "shop"))
         cli("rollout", "undo", "deploy/shop")
         assert "Overridden" in cli("source", "list")
+        output = cli("deploy", repository.url, "--env=MODE=red")
+        assert f"Keeping commit {first[:7]}, because" in output and "migrating" not in output and served() == "v1"
 
         repository.git("reset", "--hard", first)  # a force-push
         output = cli("deploy", repository.url, "--env=MODE=green")

@@ -49,6 +49,7 @@ class ProjectOptions:
     rehearse: bool | None
     rehearse_paths: tuple[str, ...] | None
     ignore_rehearsal: bool
+    again: bool
     updates: UpdateOptions
 
 
@@ -81,7 +82,7 @@ def deploy_project(
         is_name_implied=not options.name and project.name == directory_name,
     )
     request = replace(request, application=app, source=source, change_cause=describe_commit(project.directory))
-    request = replace(request, ignore_rehearsal=options.ignore_rehearsal, updates=options.updates)
+    request = replace(request, ignore_rehearsal=options.ignore_rehearsal, again=options.again, updates=options.updates)
     names = built_services(project)
     builds = {
         name: build_request(project, name, options.env_file, local=options.local, no_cache=options.no_cache)

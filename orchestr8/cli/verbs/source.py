@@ -162,7 +162,7 @@ def _print_releases(item: Source) -> None:
             each["phase"],
             output.age_of(each["startedAt"]),
             each["operation"],
-            each["subject"] or None,
+            f"new options only; kept {each['kept'][:7]}" if each.get("kept") else each["subject"] or None,
         )
         for each in releases
     )

@@ -31,6 +31,7 @@ from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRe
 from orchestr8.compose.objects import object_name
 from orchestr8.errors import Unavailable
 from orchestr8.master.applications.build import reuse_image
+from orchestr8.master.applications.holds import choose_commit
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
@@ -60,11 +61,13 @@ _UPLOAD_SECONDS = 600.0
 async def with_checkout(session: ReleaseSession, checkout: GitCheckout) -> ReleaseRequest:
     """Return the session's request with its image and build, or its project. Raises OperationFailed and Unavailable."""
     check_may_build(session.run.requester, session.view, session.namespace)
+    if (chosen := await choose_commit(session, checkout)) is None:
+        return session.request
     try:
         session.run.progress.step("waiting for other fetches")
         with _FETCHES.join(session.namespace, find_production(session.view, session.namespace)) as fetch:
             await _FETCHES.wait_for_start(fetch)
-            return await _fetch_and_upload(session, checkout)
+            return await _fetch_and_upload(session, chosen)
     except ServerFailure as failure:
         raise Unavailable(failure.cause) from failure
     except SourceFailure as failure:
@@ -81,8 +84,9 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
     run.progress.step(f"fetching commit {checkout.commit[:7]}")
     async with fetched_commit(checkout.spec, credentials, guard, checkout.commit) as (directory, commit, subject):
         cause = f"{commit[:7]} {subject}"[:CHANGE_CAUSE_CHARS]
-        run.print(NOTE, f"Releasing commit {cause}")
-        await run.write(change_cause=cause)
+        if not session.keeps_version:
+            run.print(NOTE, f"Releasing commit {cause}")
+            await run.write(change_cause=cause)
         request = replace(session.request, change_cause=cause)
         if not names_project(checkout.compose):
             build = CommitBuild(

@@ -40,6 +40,7 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
     """Store the source, and return it as the route for sources does."""
     request = replace(request, location=replace(request.location, url=record.without_user_name(request.location.url)))
     app, given = request.release.application, request.release
+    request = replace(request, release=replace(given, again=False))  # it applies once, so it is not stored
     check_may_build(user, deps.store.view(), app.namespace)
     if app.image or given.build or given.details or given.project or given.database:
         raise BadRequest("release: must not have an image, a project or a database, because each commit is built")
@@ -55,10 +56,14 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
                 f"Choose another name with --name, or pass --name {app.name} if it is the same application"
             )
         of_project = is_project(view, app.namespace, app.name)
+        has_new_build = False
         if followed is not None:
             earlier = reveal(view, followed.options, FollowRequest)
             options = _with_earlier(view, request, earlier, followed)
             _check_same_application(view, request, options, earlier)
+            has_new_build = (
+                followed.has_new_build or options.no_cache or _build_inputs(options) != _build_inputs(earlier)
+            )
             if of_project:
                 kept = with_project_options(options.release, earlier.release, request.release)
                 options = replace(options, release=kept)
@@ -78,11 +83,25 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
             raise BadRequest("the variables are too large: put them in a Secret, and name it with --env-from")
         followed = followed or FollowedApplication(options="")
         number = followed.generation + 1
+        stays_paused = followed.is_paused and not given.again and is_deployed(view, app.namespace, app.name)
         return spec, replace(
-            followed, options=concealed, has_new_options=True, generation=number, options_generation=number
+            followed,
+            options=concealed,
+            has_new_options=True,
+            has_new_build=has_new_build,
+            options_generation=number,
+            generation=number + given.again,  # as by `source sync`
+            paused_generation=number if stays_paused else None,
         )
 
     return await store_source(deps, user, app.namespace, app.name, describe)
+
+
+def _build_inputs(request: FollowRequest) -> list[object]:
+    """Return the options that decide what a commit builds. An empty value means the same as none."""
+    compose = request.compose or ComposeOptions()
+    values = (request.location.path, *msgspec.structs.astuple(request.build), compose.files, compose.profiles)
+    return [each or None for each in values]
 
 
 def _origin(request: FollowRequest) -> ApplicationOrigin:

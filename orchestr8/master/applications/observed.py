@@ -51,7 +51,7 @@ from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.sources import record
-from orchestr8.master.sources.release_history import with_outcomes
+from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.volume_rules.unprotected import unprotected_among
@@ -173,7 +173,7 @@ class ObservedApplication(ApplicationMembers):
             image = (status.result if isinstance(status.result, dict) else each.spec.parameters).get("image", "")
             summary = ReleaseSummary(
                 operation=each.name,
-                version=_version(status.change_cause, str(image)),
+                version=_version(status.change_cause.removeprefix(KEPT_CAUSE), str(image)),
                 phase=status.phase,
                 message=status.message if each.is_finished else "",
                 started_at=each.obj.metadata.creation_timestamp,

@@ -15,8 +15,10 @@ from orchestr8.applications.update import writable_volumes
 from orchestr8.compose.coolify.generated import GENERATED_FOR
 from orchestr8.errors import Conflict
 from orchestr8.master.applications import command, followers, rollout
+from orchestr8.master.applications.c_library import check_c_libraries
 from orchestr8.master.applications.carry_over import carry_over_files
 from orchestr8.master.applications.checkout import with_checkout
+from orchestr8.master.applications.holds import keep_running_image
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
@@ -39,6 +41,10 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     if request.project is None:  # the proxies can start during the build, unless a file may have more host names
         await sites.open(session, HostChange.of(request.application))
     plan = await planner.prepare(session)
+    if keep_running_image(session, plan):
+        planner = planner_for(session, session.request, inputs)
+        plan = await planner.prepare(session)
+    await check_c_libraries(session, plan)
     checked = await check_release(planner, plan)
     if request.is_for_container and await carry_over_files(session, checked):
         await rollout.wait_for_held_requests(session, inputs.ingress)
@@ -100,6 +106,8 @@ async def _check_command(session: ReleaseSession, checked: CheckedPlan) -> tuple
     key = checked.plan.main_key
     deployment, before = checked.results.get(key), checked.plan.live.get(key)
     if deployment is None or not (text := release_command_of(deployment)):
+        return False, False
+    if session.keeps_version and text == release_command_of(before):  # it may belong to the version that is held back
         return False, False
     is_repeated = session.checkout is not None and session.checkout.repeats_command
     if not (is_repeated or checked.changes_pods(key) or text != release_command_of(before)):

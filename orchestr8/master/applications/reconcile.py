@@ -68,4 +68,7 @@ def reconciled(app: Application, seen: ObservedApplication) -> Application:
             live = replace(live, env=app.spec.env)
     elif seen.unfinished and app.obj.metadata.uid:
         return app.with_status(status)
-    return app.with_status(replace(status, held_for="")).with_observed_spec(synchronized(app.spec, live))
+    spec = synchronized(app.spec, live)
+    if spec.source.git and not spec.source.compose:  # by this field, clients roll back all services together
+        spec = replace(spec, source=replace(spec.source, compose=live.source.compose))
+    return app.with_status(replace(status, held_for="")).with_observed_spec(spec)

@@ -16,7 +16,6 @@ from orchestr8.api.operation import RESULT
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Probe
 from orchestr8.api.well_known import BROKEN_BY_MIGRATION, RESTART_POLICY
-from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.followers import updated_follower
 from orchestr8.applications.hosts import HostChange, ingress_hosts, removes_host
@@ -32,8 +31,10 @@ from orchestr8.master.applications.facts import warn_about_unapplied_values
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.planners.database import restart_clients, warn_about_database
 from orchestr8.master.applications.planners.selection import planner_for
-from orchestr8.master.applications.pods import Workload, find_workload
+from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.preparation import prepare_release
+from orchestr8.master.applications.released_versions import record_versions_step
+from orchestr8.master.applications.restore_points import back_up_claims, take_snapshots
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseStage, ReleaseState, load_state, store_state
@@ -44,8 +45,8 @@ from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter, remove_objects
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
+from orchestr8.master.sources.branches import combined_step
 from orchestr8.master.state.object_state import pods_of
-from orchestr8.master.storage.rollback.automatic import take_restore_point
 
 
 class _Release:
@@ -90,12 +91,17 @@ class _Release:
                 is_new_site=state.is_new_site,
                 added_sites=state.added_sites,
             ),
-            lambda _: watch,
+            lambda view: combined_step(
+                *filter(None, (watch, record_versions_step(self._session.request, state, view)))
+            ),
         )
 
     async def _snapshot(self) -> None:
         """Take the restore point before a migration. Without one, the change of an image takes it."""
         session, state = self._session, self._state
+        if state.restore_point is not None:  # a backup takes long, so the old pod serves meanwhile
+            await back_up_claims(session, await self._plan())
+            session.start_timeout()
         for each in (await self._plan()).shared if state.restored else ():  # the restore point must have this data
             if each["kind"] == CLAIM and (data := state.restored.get(each["metadata"]["name"])):
                 await create_with_data(session, each, data)
@@ -104,16 +110,9 @@ class _Release:
             await self._run.write(stops_target=state.was_available, main_workload=state.main)
             await session.change("Deployment", state.main, lambda live: live | {"spec": live["spec"] | {"replicas": 0}})
             await rollout.wait_until_stopped(session, state.main)
-        if (point := state.restore_point) is None:
-            return
-        if isinstance(
-            running := find_workload(session.view, session.namespace, point.workload), Deployment | DaemonSet
-        ):
-            self._run.progress.step("taking a snapshot")
-            if (warnings := await take_restore_point(session.deps, running, point.new_image)) is not None:
-                session.warn(*warnings)
-                session.skip_automatic_snapshots()
-                self._state = replace(state, has_restore_point=True)
+        if state.restore_point is not None and await take_snapshots(session, await self._plan(), state.restore_point):
+            session.skip_automatic_snapshots()
+            self._state = replace(state, has_restore_point=True)
 
     async def _start_command(self) -> None:
         """Create what the workloads share. If there is a release command, start what it needs, and then itself."""
@@ -301,7 +300,7 @@ async def perform_release(run: OperationRun) -> None:
     else:
         try:
             state, sites = await prepare_release(session)
-            state = replace(state, error_share=await read_earlier_share(session, state))
+            state = replace(state, kept_image=session.kept_image, error_share=await read_earlier_share(session, state))
             await store_state(session, state)
         except Orchestr8Error as error:
             if not is_transient(error):

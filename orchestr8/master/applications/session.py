@@ -9,7 +9,7 @@ import trio
 from msgspec.structs import replace
 
 from orchestr8.api.operation import NOTE, POD_LOG, RESULT, WARNING, ReleaseParameters
-from orchestr8.applications.objects import Document
+from orchestr8.applications.objects import Document, SpecEdit
 from orchestr8.applications.plan import ObjectKey
 from orchestr8.applications.procfile_options import ProcfileOptions
 from orchestr8.applications.release_request import ReleaseRequest
@@ -20,6 +20,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.sources.branches import GitCheckout
+from orchestr8.master.sources.release_history import KEPT_CAUSE
 from orchestr8.master.state.application_members import find_application
 from orchestr8.problems import CrashLog
 from orchestr8.util.log_excerpt import EXCERPT_READ_BYTES
@@ -28,7 +29,11 @@ _POLL_SECONDS, _LOG_SECONDS = 0.05, 15.0
 
 
 class ReleaseSession(RequesterApi):
-    """One attempt at a release."""
+    """One attempt at a release.
+
+    With ``keeps_version``, it only changes options, because its source has a version that is held back (holds.py).
+    ``kept_image`` has then replaced the image of the request.
+    """
 
     def __init__(self, run: OperationRun, *, is_undoing: bool = False) -> None:
         identity = replace(run.requester, extra={**run.requester.extra, ACTING_RELEASE: (run.operation.name,)})
@@ -38,9 +43,12 @@ class ReleaseSession(RequesterApi):
         self.request = reveal(self.view, parameters.request, ReleaseRequest)
         self.checkout = reveal(self.view, parameters.checkout, GitCheckout) if parameters.checkout else None
         if self.checkout is not None:
-            self.request = replace(self.request, change_cause=run.operation.status.change_cause)
+            self.request = replace(
+                self.request, change_cause=run.operation.status.change_cause.removeprefix(KEPT_CAUSE)
+            )
         self.name = self.request.application.name
         self.procfile: ProcfileOptions | None = None
+        self.keeps_version, self.kept_image = False, ""
         self.deadline = 0.0
         self._is_undoing = is_undoing
 
@@ -50,6 +58,14 @@ class ReleaseSession(RequesterApi):
 
     def start_timeout(self, at_least_seconds: float = 0.0) -> None:
         self.deadline = trio.current_time() + max(self.request.timeout_seconds, at_least_seconds)
+
+    def keep_image(self, image: str) -> None:
+        """Give the request this image, and drop everything that describes the version that it had."""
+        edit = replace(self.request.application.edit or SpecEdit(), keeps_image=True)
+        env = {name: text for name, text in self.request.application.env.items() if not name.startswith("PROCFILE_")}
+        app = replace(self.request.application, image=image, env=env, architecture="", is_image_loaded=False, edit=edit)
+        self.request = replace(self.request, application=app, details=None, build=None, change_cause="")
+        self.keeps_version, self.kept_image = True, image
 
     def skip_automatic_snapshots(self) -> None:
         """A snapshot at the change of the image would hold migrated data, and would become the default to restore."""

@@ -38,7 +38,8 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
     - ``breaks_previous``: a rehearsal has shown that the old version fails on the migrated data. It stops first too.
     - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
-    - ``has_restore_point``: volumes were snapshotted, or that was attempted.
+    - ``has_restore_point``: volumes were snapshotted.
+    - ``kept_image``: the image that ran, if it has replaced a version of the request that is held back.
     - ``error_share``: the share of requests that failed before a release that is to be watched.
     - ``template``: the main pod template as it was written, which reveals a later change by another client.
     """
@@ -60,6 +61,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     planned_at: dt.datetime | None = None  # earlier releases did not store it
     breaks_previous: bool = False
     has_restore_point: bool = False
+    kept_image: str = ""
     template: Document | None = None
     error_share: float | None = None
     site: Document | None = None
@@ -70,10 +72,12 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
 
 
 def load_state(session: ReleaseSession) -> ReleaseState:
-    """Also add the options of a commit's Procfile to the session's request, which was stored without them."""
+    """Also give the session's request a commit's Procfile options and a kept image, which it was stored without."""
     state, key = reveal(session.view, session.run.state(str), ReleaseState), ("Deployment", session.name)
     if state.procfile is not None:
         session.request = state.procfile.add_to(session.request)
+    if state.kept_image:
+        session.keep_image(state.kept_image)
     if state.main or state.project or state.databases:
         return state
     return msgspec.structs.replace(  # a leader of version 0.2 has stored it

@@ -25,6 +25,7 @@ from orchestr8.master.operations.route import cancel_step, new_operation, operat
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources import record
 from orchestr8.master.sources.followed import is_deployed, is_project
+from orchestr8.master.sources.holds import is_repeat
 from orchestr8.master.sources.record import Source, SourceFailure, SourceSpec
 from orchestr8.master.sources.release_history import with_outcomes, with_release
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -37,7 +38,8 @@ _RECHECK_SECONDS = 30.0
 class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
     """A commit to build. The Secrets of ``spec`` and ``build`` are in ``secrets_namespace``.
 
-    With ``repeats_command``, the release command runs even if the application does not change.
+    With ``repeats_command``, the release command runs even if the application does not change. With ``is_repeat``, the
+    commit may be held back (holds.py). The version that runs is then built again only if it ``has_new_build`` options.
     """
 
     spec: SourceSpec
@@ -47,6 +49,8 @@ class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
     compose: ComposeOptions | None = None
     no_cache: bool = False
     repeats_command: bool = False
+    is_repeat: bool = False
+    has_new_build: bool = False
 
 
 def commit_release(
@@ -81,7 +85,8 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
         current = with_outcomes(view, current)
         assert current.application is not None
         followed = current.application
-        if followed.is_paused:
+        has_tried_options = any(each.generation >= followed.options_generation for each in followed.releases)
+        if followed.is_paused and (has_tried_options or not followed.has_new_options):
             return None
         if any((each.commit, each.generation) == (commit, followed.generation) for each in followed.releases[:1]):
             return None
@@ -90,9 +95,11 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
             _require_deployment(view, current)
             plain = without_options(options.release, is_project=is_project(view, source.namespace, source.name))
             options = replace(options, release=plain, no_cache=False)
-        elif any(each.generation >= followed.options_generation for each in followed.releases):
+        elif has_tried_options:
             options = replace(options, release=replace(options.release, ignore_rehearsal=False))
         last_generation = max([followed.options_generation, *(each.generation for each in followed.releases)])
+        is_asked = followed.generation > last_generation  # `source sync` or --again has raised it
+        repeats = not is_asked and is_repeat(followed, commit, ignores_rehearsal=options.release.ignore_rehearsal)
         checkout = GitCheckout(
             spec=current.spec,
             commit=commit,
@@ -100,10 +107,12 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
             compose=options.compose,
             secrets_namespace=current.namespace,
             no_cache=options.no_cache,
-            repeats_command=followed.generation > last_generation,  # `source sync` has raised it
+            repeats_command=is_asked,
+            is_repeat=repeats,
+            has_new_build=followed.has_new_build,
         )
         operation, step = commit_release(deps, view, current.owner.identity, options.release, checkout)
-        return combined_step(step, write_step(deps, view, with_release(current, commit, operation)))
+        return combined_step(step, write_step(deps, view, with_release(current, commit, operation, is_repeat=repeats)))
 
     try:
         await propose_steps(deps, start)

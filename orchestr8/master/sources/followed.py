@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.revision_list import RELEASED_BY
 from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.compose.objects import PROJECT_LABEL, ingress_name
+from orchestr8.compose.objects import PROJECT_LABEL, SPEC_DIGEST, digest, ingress_name
 from orchestr8.errors import BadRequest
-from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.master.state.application_members import ApplicationMembers, Workload
 from orchestr8.store.view import View
 
 
@@ -38,6 +41,21 @@ def project_images(view: View, namespace: str, name: str) -> set[str]:
     members = ApplicationMembers(view, namespace, name)
     workloads = members.workloads if members.project else ()
     return {container.image or "" for each in workloads for container in each.spec.template.spec.containers}
+
+
+def workload_versions(workloads: Iterable[Workload]) -> set[str]:
+    """Return a digest for each workload of a project. Releases and rollbacks change it, but `set env` does not."""
+
+    def version(workload: Workload) -> str:
+        stamp = workload.metadata.annotations.get(SPEC_DIGEST if workload.kind == "Job" else RELEASED_BY)
+        return digest([workload.metadata.name, stamp, [each.image for each in workload.spec.template.spec.containers]])
+
+    return set(map(version, workloads))
+
+
+def project_versions(view: View, namespace: str, name: str) -> set[str]:
+    members = ApplicationMembers(view, namespace, name)
+    return workload_versions(members.workloads if members.project else ())
 
 
 def served_hosts(view: View, namespace: str, name: str) -> list[str]:

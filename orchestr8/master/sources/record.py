@@ -36,6 +36,7 @@ TOPIC = Key("ConfigMap", "kube-system", "")
 ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
 DEPLOY_AGAIN = "orchestr8 deploy --help  # deploy again, with the correct URL, --branch and --secret"
 NAMESPACE_DELETED = "the source's namespace was deleted"  # the error with which older masters stop a source
+UNKNOWN_COMMIT = "unknown"
 _FIELD, _FIELD_V2, _FIELD_V3 = "source.json", "source.v2.json", "source.v3.json"
 _CLOCK_SKEW = dt.timedelta(minutes=1)
 _VALUES_FILES = 10
@@ -164,7 +165,13 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class CommitRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A release that a source has started. Its log is in the ``operation``, which expires sooner than this record."""
+    """A release that a source has started. Its log is in the ``operation``, which expires sooner than this record.
+
+    - ``commit``: the branch's newest one. If that was held back (holds.py), ``kept`` is the version that stayed: its
+      commit, or "unknown".
+    - ``changed_nothing``: it has not got beyond its build, checks and rehearsal.
+    - ``workloads``: the version of each workload of a project after a success.
+    """
 
     commit: str
     subject: str = ""
@@ -174,8 +181,17 @@ class CommitRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     message: str = ""
     image: str = ""
     project_images: tuple[str, ...] = ()  # only in ``FollowedApplication.released``
+    workloads: tuple[str, ...] = ()
+    kept: str = ""
+    is_repeat: bool = False
+    changed_nothing: bool = False
     started_at: dt.datetime
     finished_at: dt.datetime | None = None
+
+    @property
+    def built_commit(self) -> str:
+        """Return the commit that the release was to run, or "" if it is unknown."""
+        return "" if self.kept == UNKNOWN_COMMIT else self.kept or self.commit
 
 
 class BranchPreview(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -197,14 +213,16 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
 
     - ``options``: an encrypted FollowRequest.
     - ``has_new_options``: no release with these options has succeeded yet, so the Deployment does not have them.
+      ``has_new_build`` means that they change how a commit is built.
     - ``generation``: counts the requests to release the newest commit again. ``options_generation`` set the options.
-    - ``paused_generation``: set by a rewind. No commit is released until a request raises ``generation``.
-    - ``releases``: newest first. ``released`` is the last one that succeeded.
+    - ``paused_generation``: set by a rewind. No commit is released until the user asks for one.
+    - ``releases``: newest first. ``released`` is the last one that succeeded with the branch's newest commit.
     - ``branches``: the commit of each branch that gets a preview. ``excess_branches`` counts those over the limit.
     """
 
     options: str
     has_new_options: bool = True
+    has_new_build: bool = False
     generation: int = 0
     options_generation: int = 0
     paused_generation: int | None = None

@@ -244,6 +244,8 @@ def _to_json(deps: FeatureDeps, user: Identity, source: Source) -> dict[str, Any
     del document["webhookDigest"], document["status"]["jobs"], document["status"]["sealedError"]
     if followed := document.pop("application"):
         shown = {field: followed[field] for field in ("generation", "releases", "previews", "excessBranches")}
+        for release in shown["releases"]:
+            del release["workloads"], release["isRepeat"], release["changedNothing"]
         shown["isPaused"] = followed["pausedGeneration"] == followed["generation"]
         document["application"] = shown | {"isOverridden": is_overridden(deps.store.view(), source)}
         if cause := find_undo_cause(deps.store.view(), source):

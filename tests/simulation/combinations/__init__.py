@@ -23,6 +23,7 @@ Each run checks these properties:
    `get apps` calls exactly the answering sites healthy.
 4. Every command ends, and every site answers. No operation, lock, hold, cordon, stopped workload or unready pod
    remains.
+5. A version that the owner has rolled back does not return with a change of an option.
 
 Requests may fail for these reasons, until the first response after the stated end:
 
@@ -44,4 +45,4 @@ and Service rules that its worker has written. The search has no replicated volu
 quotas, and its masters are not rebooted.
 """
 
-from tests.simulation.combinations import image_volumes, rewinds  # noqa: F401 - they register their actions
+from tests.simulation.combinations import holds, image_volumes, rewinds  # noqa: F401 - they register their actions

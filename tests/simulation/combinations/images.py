@@ -67,6 +67,7 @@ class Images:
         monkeypatch.chdir(home)
         monkeypatch.setattr(FakeHost, "facts", confine_builds)
         monkeypatch.setattr(BuildService, "_build", _build)
+        monkeypatch.setattr(BuildService, "_find_context", AsyncMock(return_value=home))  # for a build that must wait
         monkeypatch.setattr(BuildService, "_clean", AsyncMock(return_value=0))
         monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.fetched_commit", self._fetch)
@@ -83,9 +84,13 @@ class Images:
     def newest(self, app: str) -> Version:
         return next(each for each in reversed(self.versions) if each.app == app)
 
-    def publish(self, version: Version) -> str:
-        """Put the version into the registry, and return its tag."""
-        return self._cluster.push(f"registry.test/{version.app}:v{version.number}")
+    def publish(self, version: Version, moving_tag: str = "") -> str:
+        """Put the version into the registry, and return its tag. It may also get a tag that other versions had."""
+        tag = self._cluster.push(f"registry.test/{version.app}:v{version.number}")
+        for store in (each.runtime.images for each in self._cluster.world.workers.values() if moving_tag):
+            store.published[moving_tag] = store.published[f"{moving_tag}@{store.tags[tag]}"] = store.published[tag]
+            store.tags[moving_tag] = store.tags[tag]
+        return moving_tag or tag
 
     def check_out(self, version: Version, files: dict[str, str]) -> str:
         """Write the version's files, and return their directory. The path is relative, so it never varies."""
@@ -103,7 +108,7 @@ class Images:
     def find_version(self, image: str) -> Version | None:
         if tag := re.match(r"registry\.test/\w+:v(\d+)", image):
             return self.versions[int(tag[1])]
-        if pinned := re.match(r"registry\.test/\w+@", image):
+        if pinned := re.match(r"registry\.test/\w+(:stable)?@", image):
             published = next(iter(self._cluster.world.workers.values())).runtime.images.published
             return self.find_version(published[pinned.string].image.names[0])
         built = (each for each in self._cluster.view.list(LoadedImage) if image in each.spec.normalized_names)

@@ -73,6 +73,7 @@ class Owner:
         self._on_success: list[Callable[[Operation], None]] = []
         self._written = trio.Event()
         cluster.on_step, self.programs.on_broken_migration = self._observe_write, self._judge_migration
+        self.programs.on_migration = self._judge_return
 
     def report(self, kind: str, details: str = "") -> None:
         if kind not in self.findings:
@@ -235,6 +236,12 @@ class Owner:
             self.world.record(f"{site.host}: {request.outcome}, after {waited:.1f} s")
         if request.outcome != OK and not self._is_excused(site, request):
             self.report(f"failed request: {request.outcome}", f"{site.host}, after {waited:.1f} s")
+
+    def _judge_return(self, command: Program) -> None:
+        """Every release migrates first. If a second rollback has brought the version back, the owner wants it."""
+        version = command.version
+        if version.is_rolled_back and command.namespace == NAMESPACE and self.version(version.app) is not version:
+            self.report("a rolled-back version returned", f"version {version.number} of {version.app}")
 
     def _judge_migration(self, command: Program) -> None:
         if not self.sites or not self.is_excused(self.site(command.version.app), NO_DATABASE):

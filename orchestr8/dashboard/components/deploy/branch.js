@@ -89,7 +89,8 @@ export function releaseList({ namespace, application }) {
     const log = logButton(namespace, release, commit);
     const when = h("span", { class: "muted" }, age(release.startedAt), " ago");
     const result = status(phaseTone(release.phase), release.phase);
-    return h("li", h("div", { class: "row" }, result, h("code", commit), h("span", release.subject), when, log));
+    const subject = release.kept ? `new options only; kept ${release.kept.slice(0, 7)}` : release.subject;
+    return h("li", h("div", { class: "row" }, result, h("code", commit), h("span", subject), when, log));
   };
   const releases = application?.releases ?? [];
   return releases.length > 0 && h("ul", { class: "steps", "aria-label": "Releases" }, releases.map(item));

@@ -10,7 +10,7 @@ from orchestr8.api.apply.last_applied import last_applied
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.databases.objects import DATABASE_LABEL
-from orchestr8.applications.followed_images import with_pins
+from orchestr8.applications.followed_images import with_update
 from orchestr8.applications.image_volumes import mounts_by_path, volume_paths
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.plan import COMPLETED, Dependency, PlannedWorkload, ReleasePlan, Removal, images_of
@@ -44,7 +44,7 @@ class ImageUpdatePlanner(Planner):
         for kind, name in ((each.kind, each.metadata.name) for each in (*members.databases, *oldest_first)):
             if (live := await self.api.find(kind, name)) is None:
                 continue
-            new = with_pins((kind == "Job" and last_applied(live)) or live, request.images)
+            new = with_update((kind == "Job" and last_applied(live)) or live, request.images)
             for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
                 facts = await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
                 if facts is not None and DATABASE_LABEL not in live["metadata"].get("labels", ()):
@@ -66,7 +66,7 @@ class ImageUpdatePlanner(Planner):
         for each in plan.workloads:
             document = planned = each.objects[-1]
             if each.key in live and each.key not in plan.applied:
-                document = with_pins(live[each.key], self.request.images)
+                document = with_update(live[each.key], self.request.images)
                 if document != live[each.key]:
                     stamp = {name: annotations_of(planned)[name] for name in (RELEASED_BY, RELEASED_AT, CHANGE_CAUSE)}
                     document["metadata"]["annotations"] = annotations_of(document) | stamp

@@ -14,7 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
-from orchestr8.applications.followed_images import pinned_images, with_pins
+from orchestr8.applications.followed_images import RunningPins
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
@@ -141,9 +141,9 @@ class ProjectPlanner(Planner):
             objects[:] = adjust_for_copy(self.api.view, self.api.namespace, objects)
         # A node's copy of a followed tag is older than the digest that runs, which may have migrated the data.
         servers = (each for each in self._live.values() if each["kind"] != "Job")  # a rollback leaves Jobs alone
-        pins = self._new_pins | ({} if self._up.pull == "always" or self._up.only_pull else pinned_images(servers))
-        for objects in conversion.objects.services.values() if pins else ():
-            objects[-1] = with_pins(objects[-1], pins)
+        pins = RunningPins(() if self._up.pull == "always" or self._up.only_pull else servers, self._new_pins)
+        for objects in conversion.objects.services.values():
+            objects[-1] = pins.apply(objects[-1])
         return conversion
 
     async def _with_images(

@@ -35,7 +35,7 @@ from orchestr8.compose.from_docker.images import DOCKER_STOPPED
 from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
-from orchestr8.master.applications import release
+from orchestr8.master.applications import restore_points
 from orchestr8.master.applications.inspection import InspectingNodes
 from orchestr8.master.applications.planners import conversion, project_checks, project_images
 from orchestr8.master.leader_tasks import JOB_SOURCES
@@ -399,7 +399,7 @@ async def test_a_restore_point_is_requested_before_a_changed_job_runs(monkeypatc
         points.append((workload.metadata.name, new_image, shop.versions()))
 
     points: list[tuple] = []
-    monkeypatch.setattr(release, "take_restore_point", take_restore_point)
+    monkeypatch.setattr(restore_points, "take_restore_point", take_restore_point)
     async with running() as shop:
         write({"compose.yaml": PROJECT.replace("services:", "services:\n  store: {image: 'store:1'}")})
         await shop("up")

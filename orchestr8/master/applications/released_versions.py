@@ -1,0 +1,97 @@
+"""Remember the order in which each workload ran its images, which shows what a rollback has gone back from. Pure.
+
+The record is in the Application's status, because a rollback restores everything that the workload itself holds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from orchestr8.api.application import Application
+from orchestr8.api.encoding import codec
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.plan import images_of
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.compose.objects import digest, object_name
+from orchestr8.master.applications.pods import Workload
+from orchestr8.master.applications.state import ReleaseState
+from orchestr8.master.state.application_members import ApplicationMembers, find_application
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.storage.rollback.notes import revisions_of
+from orchestr8.store.view import View
+
+_VERSIONS_KEPT = 10
+
+
+class Version(NamedTuple):
+    """Digests of a workload's image names, and of the uploaded files from which they were built, or ""."""
+
+    images: str
+    files: str = ""
+
+
+class VersionHistory:
+    """``rolled_back`` has the versions that ran after the present one."""
+
+    def __init__(self, view: View, app: Application, workload: Workload) -> None:
+        self.key = f"{workload.kind.lower()}/{workload.metadata.name}"
+        self.images = images_of(codec.to_builtins(workload))
+        recorded = app.status.released_versions.get(self.key, "").split()
+        self._versions = [Version(*each.split("/")[:2]) for each in recorded] or _served_versions(view, workload)
+        self.running = self._find(self.images)
+        self.rolled_back = (
+            self._versions[: self._versions.index(self.running)] if self.running in self._versions else []
+        )
+
+    def has_rolled_back(self, images: Sequence[str]) -> bool:
+        """`--every` adds digests to names that had none."""
+        names = {digest(images), digest([each.partition("@")[0] for each in images])}
+        return self.running.images not in names and any(each.images in names for each in self.rolled_back)
+
+    def has_rolled_back_files(self, files: str) -> bool:
+        return files not in ("", self.running.files) and any(each.files == files for each in self.rolled_back)
+
+    def after_release(self, before: Sequence[str], files: str) -> str:
+        """Return the record after a release that found the images ``before``. One that kept them ends no hold."""
+        latest = [self.running._replace(files=files or self.running.files), *([self._find(before)] if before else ())]
+        versions: dict[str, Version] = {}
+        for each in (*(latest if before != self.images else ()), *self._versions):
+            versions.setdefault(each.images, each)
+        return " ".join("/".join(filter(None, each)) for each in list(versions.values())[:_VERSIONS_KEPT])
+
+    def _find(self, images: Sequence[str]) -> Version:
+        return next((each for each in self._versions if each.images == digest(images)), Version(digest(images)))
+
+
+def _served_versions(view: View, workload: Workload) -> list[Version]:
+    """Without a record, use the revisions. They keep their creation times when a rollback renumbers them."""
+    revisions = revisions_of(view, workload).values() if isinstance(workload, Deployment) else ()
+    served = (each for each in revisions if each.has_served)
+    oldest_first = sorted(served, key=lambda each: (each.metadata["creationTimestamp"], each.number))
+    return list(dict.fromkeys(Version(digest(each.images)) for each in oldest_first))[::-1]
+
+
+def uploaded_files(request: ReleaseRequest, workload: str) -> str:
+    """Return the digest of the files from which the request builds the workload's image, or ""."""
+    services = request.project.builds if request.project else {}
+    build = next((each.pending for name, each in services.items() if object_name(name) == workload), request.build)
+    return digest(build.params.context) if build else ""
+
+
+def record_versions_step(request: ReleaseRequest, state: ReleaseState, view: View) -> TransactionStep | None:
+    """Return the step with which a release ends. The requester needs no right to the Application."""
+    namespace, name = request.application.namespace, request.application.name
+    if request.database or (app := find_application(view, namespace, name)) is None:
+        return None
+    record = {}
+    for workload in (each for each in ApplicationMembers(view, namespace, name).workloads if each.kind != "Job"):
+        history, key = VersionHistory(view, app, workload), (workload.kind, workload.metadata.name)
+        before = images_of(state.find_previous(*key)) if key in state.restarted else history.images
+        record[history.key] = history.after_release(before, uploaded_files(request, key[1]))
+    if record == app.status.released_versions:
+        return None
+    changed = app.with_status(replace(app.status, released_versions=record))
+    return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
