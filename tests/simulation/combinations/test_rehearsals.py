@@ -124,7 +124,9 @@ def test_release_fails_if_the_old_version_does_not_respond_in_the_copy(perform):
 def test_release_fails_without_room_for_a_copy(perform):
     async def story(owner):
         await owner.cluster.run("cordon w1 w2")
-        assert "the rehearsal could not run" in await deploy(owner, "--rehearse")
+        image = owner.images.publish(owner.version("wiki"))  # no node could inspect a new one
+        result = await owner.cluster.attempt(f"deploy --image {image} -e A=b --rehearse")
+        assert result.exit_code and "the rehearsal could not run" in result.output
         await owner.cluster.run("uncordon w1 w2")
 
     perform(story)

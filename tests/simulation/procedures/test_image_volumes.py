@@ -134,3 +134,12 @@ async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(t
         assert "VOLUME /data, which has no claim" in updates(cluster)[-1].status.message
         await cluster.run(f"compose -p shop -f {tmp_path}/compose.yaml up --pull always -n default")
         assert list(mounts(cluster, "web")) == ["/data"]
+
+
+async def test_a_new_image_that_cannot_be_inspected_is_refused(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(first := deploy(cluster, "v1"))
+        await cluster.run("cordon w1 w2")
+        assert "cannot be inspected for a VOLUME" in await cluster.fail(deploy(cluster, "v2", volumes=("/data",)))
+        await cluster.run(first)
+        assert served(cluster) == ["v1"]
