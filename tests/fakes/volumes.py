@@ -174,6 +174,10 @@ class FakeVolumes:
         await trio.lowlevel.checkpoint()
         self.filled[path] = path_in_image
 
+    async def fill_sub_path(self, path: str, sub_path: str, image_root: str, path_in_image: str) -> None:
+        await trio.lowlevel.checkpoint()
+        self.filled.setdefault(f"{path}/{sub_path}", path_in_image)
+
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
         await trio.lowlevel.checkpoint()
         self.mounted[(pod_uid, place)] = f"{root}/{path}"

@@ -91,6 +91,7 @@ async def test_nested_paths_share_a_claim_and_names_do_not_clash(tmp_path, autoj
         await cluster.run(deploy(cluster, "v2", volumes=(FILES, "/data", "/logs", "/logs/old")))
         found = mounts(cluster)
         assert (found["/srv"], found[FILES]) == ("shop-data", "shop-data/files")
+        assert any(FILES in each.host.volumes.filled.values() for each in cluster.world.workers.values())
         assert found["/data"].startswith("shop-data-") and found["/logs"].startswith("shop-logs-")
         assert found["/logs/old"] == f"{found['/logs']}/old"
         assert sorted(each.path for each in (await settled_spec(cluster)).volumes) == ["/data", "/logs", "/srv"]

@@ -232,10 +232,16 @@ class PodVolumes:
 
     async def fill_from_image(self, pod: Pod, container: Container, sandbox: Sandbox, paths: Mapping[str, str]) -> None:
         """Populate the empty volumes among ``mounts_to_fill``. Raises RuntimeFailed or VolumeFailed."""
-        for mount in mounts_to_fill(pod, container):
+        for mount in (whole := mounts_to_fill(pod, container)):
             if await self._host.volumes.may_fill(paths[mount.name]):
                 root = await self._mount_own_image(container, sandbox)
                 await self._host.volumes.fill(paths[mount.name], root, mount.mount_path)
+        # A VOLUME inside such a volume is mounted again as a sub-path. A later image may have added it.
+        nested = {(each.name, each.mount_path.rstrip("/")) for each in whole}
+        for mount in container.volume_mounts:
+            if mount.sub_path and (mount.name, mount.mount_path.removesuffix(f"/{mount.sub_path}")) in nested:
+                root = await self._mount_own_image(container, sandbox)
+                await self._host.volumes.fill_sub_path(paths[mount.name], mount.sub_path, root, mount.mount_path)
 
     async def read_image_file(self, container: Container, sandbox: Sandbox, path: str) -> str:
         """Return the text of a file in the container's image, or "". Raises RuntimeFailed or VolumeFailed."""

@@ -292,6 +292,10 @@ class VolumeHost(Protocol):
         """Copy an image directory into a volume that passed ``may_fill``, if it is still empty. Raises VolumeFailed."""
         ...
 
+    async def fill_sub_path(self, path: str, sub_path: str, image_root: str, path_in_image: str) -> None:
+        """Copy an image directory to a missing directory of a volume that this node created. Raises VolumeFailed."""
+        ...
+
     async def read_image_file(self, image_root: str, path: str) -> str:
         """Return the text of a regular file in a mounted image, or "" if there is none. Raises VolumeFailed."""
         ...

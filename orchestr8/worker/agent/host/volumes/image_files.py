@@ -86,6 +86,36 @@ def fill(volume: str, image_root: str, path: str) -> None:
             os.fsync(target)  # the caller may delete the source
 
 
+def fill_sub_path(volume: str, sub_path: str, image_root: str, path: str) -> None:
+    """Create a volume's missing directory as a copy of the image directory at ``path``, if that exists."""
+    with contextlib.ExitStack() as stack:
+        files, image = (stack.enter_context(ConfinedDirectory(each)) for each in (volume, image_root))
+        try:
+            os.close(files.open(sub_path))
+        except FileNotFoundError:
+            pass
+        except OSError:  # mounting it reports the reason
+            return
+        else:
+            return
+        try:
+            source = stack.enter_context(closing_fd(image.open(path, as_root=True)))
+        except OSError as error:
+            if error.errno in _MISSING:
+                return
+            raise
+        if not stat.S_ISDIR(os.fstat(source).st_mode):
+            return
+        copy, (parent, name) = Path(volume).with_name(_COPY), os.path.split(os.path.normpath(sub_path))
+        fcntl.flock(lock := stack.enter_context(closing_fd(os.open(copy.parent, _DIRECTORY))), fcntl.LOCK_EX)
+        remove_tree(copy)
+        stack.callback(remove_tree, copy)
+        _copy(source, copy)
+        kernel.sync(lock)
+        target = stack.enter_context(closing_fd(files.open_or_create(parent or ".", 0o755)))
+        os.rename(copy, name, dst_dir_fd=target)
+
+
 def _copy(source: int, target: Path) -> None:
     """Copy from an image. No container can change either directory, so cp needs no confined view."""
     try:

@@ -303,8 +303,14 @@ class LinuxVolumes:
         await self._in_thread(self._apply_fs_group_once, pod_uid, volume, path, ownership)
 
     async def may_fill(self, path: str) -> bool:
-        is_own = Path(path.removesuffix(f"/{FILES}")).parent.parent in (self._directories.root, self._pods)
-        return is_own and await self._in_thread(is_empty_directory, path)
+        return self._is_own(path) and await self._in_thread(is_empty_directory, path)
+
+    async def fill_sub_path(self, path: str, sub_path: str, image_root: str, path_in_image: str) -> None:
+        if self._is_own(path):
+            await self._in_thread(image_files.fill_sub_path, path, sub_path, image_root, path_in_image)
+
+    def _is_own(self, path: str) -> bool:
+        return Path(path.removesuffix(f"/{FILES}")).parent.parent in (self._directories.root, self._pods)
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
         name = Path(path.removesuffix(f"/{FILES}")).parent.name

@@ -58,6 +58,21 @@ async def test_path_that_is_not_a_directory_in_the_image_fills_nothing(volumes, 
     assert os.listdir(volume) == [] and stat.S_IMODE(os.stat(volume).st_mode) == 0o777
 
 
+@pytest.mark.parametrize("sub_path", ["data", "deep/data"])
+async def test_missing_sub_path_gets_the_images_directory_once(volumes, image, tmp_path: Path, sub_path: str) -> None:
+    volume = Path(await volumes.ensure_directory("data", make=True))
+    (volume / "out").symlink_to(tmp_path)
+    for place in (sub_path, "out/escaped"):
+        await volumes.fill_sub_path(str(volume), place, str(image), "/srv/data")
+    await volumes.fill_sub_path(str(volume), "absent", str(image), "/missing")
+    status, file = (volume / sub_path).stat(), volume / sub_path / "sub" / ".file"
+    assert (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)) == (999, 998, 0o750)
+    assert file.read_text() == "of the image" and not (tmp_path / "escaped").exists()
+    file.write_text("of the pod")
+    await volumes.fill_sub_path(str(volume), sub_path, str(image), "/srv/data")
+    assert file.read_text() == "of the pod" and sorted(os.listdir(volume)) == [sub_path[:4], "out"]
+
+
 async def test_directory_not_created_by_the_node_is_not_filled(volumes, tmp_path: Path) -> None:
     (tmp_path / "disk").mkdir()
     assert not await volumes.may_fill(str(tmp_path / "disk"))
