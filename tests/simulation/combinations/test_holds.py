@@ -22,10 +22,11 @@ from tests.simulation.combinations.images import commit_id
 from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import BUG, DATABASE, OK
 from tests.simulation.combinations.rewinds import take_snapshots
-from tests.simulation.combinations.run import owned_cluster
+from tests.simulation.combinations.run import check, owned_cluster
 from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.combinations.sites import Site
 from tests.simulation.combinations.test_updates import count_requests
+from tests.simulation.story import Violation
 from tests.support.seeds import FIRST_SEED
 
 TAG = "registry.test/shop:stable"
@@ -376,3 +377,13 @@ def test_a_new_leader_keeps_the_image_too(tell):
         assert (shop.running(), shop.variables()["A"], shop.bad.migrations) == ({shop.good}, "1", 1)
 
     tell(Directory, "", story, 3)
+
+
+@pytest.mark.slow
+def test_the_search_notices_a_version_that_returns(monkeypatch):
+    scenario = Scenario.parse("seed=1 copy=2; 0s push adds; 1s change-branch-option variable")
+    assert "Keeping commit" in check(scenario).story.text()
+    monkeypatch.setattr("orchestr8.master.applications.holds.find_hold", lambda *_: None)
+    monkeypatch.setattr("orchestr8.master.applications.preparation.keep_running_image", lambda *_: False)
+    with pytest.raises(Violation, match="a rolled-back version returned"):
+        check(scenario)
