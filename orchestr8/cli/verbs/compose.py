@@ -301,9 +301,8 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
     if named := [each["metadata"]["name"] for each in kept if not annotation(each, BIND_SOURCE)]:
         click.echo(f"volumes kept: {', '.join(named)} (-v deletes them)")
     if bound := [each["metadata"]["name"] for each in kept if annotation(each, BIND_SOURCE)]:
-        click.echo(
-            f"bind mounts kept: {', '.join(bound)} (to delete one: orchestr8 delete pvc CLAIM -n {cluster.namespace})"
-        )
+        hint = f" (to delete one: orchestr8 delete pvc CLAIM -n {cluster.namespace})" if volumes else ""
+        click.echo(f"bind mounts kept: {', '.join(bound)}{hint}")
     if not found:
         click.echo(f"The project has no objects in namespace {cluster.namespace}.", err=True)
 
