@@ -114,10 +114,15 @@ def check_new_volume(volume: ApplicationVolume, deployment: Document, before: Do
             f"if those files may be lost, --ephemeral-path {path}"
         )
     mounts = persistent_mounts(deployment["spec"]["template"]["spec"], main_container(deployment))
+    if before and path in persistent_mounts(before["spec"]["template"]["spec"], main_container(before)):
+        raise Conflict(
+            f"the image that would run has its VOLUME at {path}, so it would start without the volume that moves away. "
+            f"To release a newer image instead, add --again. If it needs no data there, add --ephemeral-path {path}"
+        )
     for old in declared_paths(before) if before else ():
         if old in mounts and old not in declared_paths(deployment):
             raise Conflict(
                 f"the image has moved its VOLUME from {old} to {path}, so it would start without its data. To move "
-                f"the data, deploy it with --volume {mounts[old]['name']}:{path}. To start with an empty volume, "
-                f"deploy it with --volume {volume.name}:{path}"
+                f"the data, deploy it with --again --volume {mounts[old]['name']}:{path}. To start with an empty "
+                f"volume, deploy it with --again --volume {volume.name}:{path}"
             )

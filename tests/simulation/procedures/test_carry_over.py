@@ -8,36 +8,14 @@ import yaml
 
 from orchestr8.applications.objects import DeployOptions, application_objects
 from orchestr8.errors import NotFound
-from orchestr8.rpc.methods.volumes import AnonymousVolume
-from orchestr8.worker.agent.pods import anonymous_volumes
 from tests.fakes.anonymous_volumes import FakeAnonymousVolumes
-from tests.fakes.volumes import FakeVolumes
+from tests.simulation.procedures.container_files import with_files
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
 from tests.simulation.procedures.projects import CLAIM, CRASH
 from tests.simulation.procedures.shop import deploy, mounts, served, settled_spec, writer
 from tests.simulation.procedures.tags import TAG, finish_update
 
 DATA = ("/data",)
-
-
-def with_files(cluster, monkeypatch):
-    """Let the agents compare and copy the fake runtime's files."""
-    fill = FakeVolumes.fill
-
-    def lines(directory):
-        stores = (each.runtime.anonymous_volumes.files for each in cluster.world.workers.values())
-        return [line for each in stores for line in each.get(directory, ())]
-
-    async def fill_with_lines(volumes, path, source, path_in_source):
-        await fill(volumes, path, source, path_in_source)
-        for line in lines(source):
-            cluster.world.workers["w1"].runtime.append_to_mount(path, line)
-
-    def describe(image_root, path, directory):
-        return AnonymousVolume(path, bool(lines(directory)), 0)
-
-    monkeypatch.setattr(FakeVolumes, "fill", fill_with_lines)
-    monkeypatch.setattr(anonymous_volumes, "_describe", describe)
 
 
 async def start_old(cluster, name="shop", image="", script=SERVER, **options):

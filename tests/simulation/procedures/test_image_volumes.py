@@ -8,6 +8,7 @@ from orchestr8.api.application import API_VERSION
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.master.state.application_members import find_application
 from tests.simulation.procedures import projects
+from tests.simulation.procedures.container_files import with_files
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
 from tests.simulation.procedures.shop import deploy, mounts, served, settled_spec, writer
 from tests.simulation.procedures.tags import TAG, finish_update, updates
@@ -48,7 +49,7 @@ async def test_files_outlive_releases_a_dropped_volume_and_the_application(tmp_p
 
 
 async def test_an_ephemeral_path_is_remembered_and_allows_replicas(tmp_path, autojump_clock):
-    async with simulated_cluster(tmp_path, masters=1) as cluster:
+    async with simulated_cluster(tmp_path, masters=1, prepare=with_files) as cluster:
         first = deploy(cluster, "v1", "--replicas 2", volumes=("/cache",))
         assert "--ephemeral-path /cache" in await cluster.fail(first, 4)
         assert "must be an absolute path" in await cluster.fail(f"{first} --ephemeral-path cache", 2)
@@ -107,9 +108,11 @@ async def test_an_update_may_add_a_volume_but_not_move_one(tmp_path, autojump_cl
 
         cluster.push(TAG, writer("/data"), volumes=("/data",))
         await finish_update(cluster, 2, "Failed")
-        assert "--volume srv-files:/data" in updates(cluster)[-1].status.message
+        assert "--again --volume srv-files:/data" in updates(cluster)[-1].status.message
+        move = f"deploy --image {TAG} --volume srv-files:/data -e VERSION=2"
+        assert "without the volume that moves away" in await cluster.fail(move, 4), "the earlier image would stay"
         assert claims(cluster) == ["shop-srv-files"]
-        await cluster.run(f"deploy --image {TAG} --volume srv-files:/data -e VERSION=2")
+        await cluster.run(f"{move} --again")
         assert cluster.storage.read("shop-srv-files") == ["1", "2"] and mounts(cluster) == {"/data": "shop-srv-files"}
 
 

@@ -57,6 +57,8 @@ from orchestr8.master.operations.requested import OperationFailed
 
 
 class ContainerPlanner(Planner):
+    _is_uninspected = False  # a preview cannot know which VOLUME paths the release will find
+
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         app, details, image = self.request.application, self.request.details, self.request.application.image
         if session is not None and self.request.build is not None:
@@ -65,6 +67,7 @@ class ContainerPlanner(Planner):
             image, details = built.image, built.details
         image_facts = ImageFacts.of_build(details) if details is not None else None
         self.inputs = replace(self.inputs, image=image, details=details, image_facts=image_facts)
+        self._is_uninspected = session is None and details is None
         if session is not None:
             if details is None and not (app.edit and app.edit.keeps_image):
                 before = await session.find("Deployment", app.name)
@@ -112,7 +115,8 @@ class ContainerPlanner(Planner):
         for volume in app.edit.volumes if app.edit else ():
             await self._add_volume(plan, volume)
         record_paths(plan.main_deployment(), declared, ephemeral)
-        await self._add_image_volumes(plan)
+        if not self._is_uninspected:
+            await self._add_image_volumes(plan)
         if app.edit:
             await self._add_edit(plan, app.edit)
         return plan
