@@ -14,6 +14,8 @@ from orchestr8.api.well_known import COPY_STATE, COPYING
 from orchestr8.cli.deployment import deleted_data
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.operations import requested
+from orchestr8.master.storage.trash import earlier_data
+from orchestr8.master.storage.trash.survey import survey_trash
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
 
 IMAGE = "registry.test/db:1"
@@ -91,15 +93,24 @@ async def test_restore_needs_no_turn_and_outlives_its_cancelled_release(tmp_path
         assert has_every_write(cluster) and len(cluster.storage.writes) == 2
 
 
-async def test_request_to_restore_does_not_start_empty_while_the_trash_is_unreadable(tmp_path, autojump_clock):
+async def test_request_to_restore_does_not_start_empty_while_the_trash_is_unreadable(
+    tmp_path, autojump_clock, monkeypatch
+):
+    async def report_survey(*arguments, **options):
+        survey = await survey_trash(*arguments, **options)
+        has_surveyed.set()
+        return survey
+
+    has_surveyed = trio.Event()
     async with deployed(tmp_path) as cluster:
         worker = cluster.world.workers[cluster.pods()[0].spec.node_name]
         await lose_claim(cluster, "trash")
         await worker.kill()
         assert "cannot read the trash" in await cluster.fail(RESTORING)
+        monkeypatch.setattr(earlier_data, "survey_trash", report_survey)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cluster.fail, DEPLOY, 2)
-            await cluster.wait_for("the release runs", lambda: running(cluster, RELEASE))
+            await has_surveyed.wait()
             await worker.start()
         assert not cluster.view.list(PersistentVolume)
 
