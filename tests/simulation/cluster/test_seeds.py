@@ -19,11 +19,15 @@ SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "6"))
 
 def test_cluster_invariants_hold_under_random_faults() -> None:
     all_found = parallel.Found()
-    for findings in parallel.run_many("cluster", seeds(SEEDS), parallel.cores()):
-        all_found.add(findings)
-    assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures
-    assert figures["writes answered"] >= 50 * SEEDS and figures["reads answered"] >= 20 * SEEDS, "too few calls"
+    # A seed may spend most of its time without a quorum, so further seeds make up for its calls.
+    for batch in (seeds(SEEDS), seeds(SEEDS + 2)[SEEDS:]):
+        for findings in parallel.run_many("cluster", batch, parallel.cores()):
+            all_found.add(findings)
+        assert not all_found.failed, "\n\n".join(all_found.failed.values())
+        if has_enough := figures["writes answered"] >= 50 * SEEDS and figures["reads answered"] >= 20 * SEEDS:
+            break
+    assert has_enough, "too few calls"
     assert not figures["faults: gave up"], "some histories were too tangled to be judged"
 
 
