@@ -166,3 +166,13 @@ class Proxies:
         context.load_cert_chain(path)
         connection.context = context
         return None
+
+
+async def count_requests(owner, outcome, seconds):
+    """Add to a proxy's counts. A model that fails every request would not pass its release."""
+    proxy, host = owner.proxies.running()[0], "shop.default.test"
+    backend = owner.proxies._find_listener(proxy, host).virtual_hosts[0].rules[0].backends[0]
+    for _ in range(seconds):
+        for _ in range(20):
+            owner.proxies._count(proxy, host, backend, outcome)
+        await trio.sleep(1)

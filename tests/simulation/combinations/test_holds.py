@@ -21,11 +21,11 @@ from tests.simulation.combinations.descriptions import COMMAND, JOB, first_optio
 from tests.simulation.combinations.images import commit_id
 from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import BUG, DATABASE, OK
+from tests.simulation.combinations.proxies import count_requests
 from tests.simulation.combinations.rewinds import take_snapshots
 from tests.simulation.combinations.run import check, owned_cluster
 from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.combinations.sites import Site
-from tests.simulation.combinations.test_updates import count_requests
 from tests.simulation.story import Violation
 from tests.support.seeds import FIRST_SEED
 

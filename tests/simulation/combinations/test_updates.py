@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-import trio
 
 from orchestr8.api.operation import WATCH
 from orchestr8.applications.databases.objects import CONTAINER
@@ -11,6 +10,7 @@ from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.programs import BUG, OK
+from tests.simulation.combinations.proxies import count_requests
 from tests.simulation.procedures import projects
 from tests.simulation.procedures.tags import finish_update, images, move
 from tests.support.problems.advice import fixes
@@ -19,16 +19,6 @@ from tests.support.problems.advice import fixes
 def watches(owner):
     found = (each.status for each in operations_in(owner.cluster.view) if each.spec.type == WATCH)
     return [each.phase for each in sorted(found, key=lambda each: each.arrival)]
-
-
-async def count_requests(owner, outcome, seconds):
-    """Add to a proxy's counts. A model that fails every request would not pass its release."""
-    proxy, host = owner.proxies.running()[0], "shop.default.test"
-    backend = owner.proxies._find_listener(proxy, host).virtual_hosts[0].rules[0].backends[0]
-    for _ in range(seconds):
-        for _ in range(20):
-            owner.proxies._count(proxy, host, backend, outcome)
-        await trio.sleep(1)
 
 
 @fixes("ErrorsAfterRelease")
