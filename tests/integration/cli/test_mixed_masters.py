@@ -73,7 +73,8 @@ def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path:
         new.run("join", old.address, token, "--master", *new.identity, *paths)
         new.start(stack)
         until("m2 votes", roles, holds=["leader", "voter"].__eq__)
-        new.run("kubeconfig", new.config, "-o", str(new.cli.kubeconfig))
+        for each in (old, new):  # an old master does not tell clients that an invited master has joined
+            each.run("kubeconfig", each.config, "-o", str(each.cli.kubeconfig))
         text = new.refusal()
         assert f"the leader, m1, still runs version {VERSION}" in text
 

@@ -171,7 +171,7 @@ def test_every_key_of_dockers_schema_is_supported_or_reported() -> None:
     named_as_a_whole = tuple(f"{path}." for path in (*NOT_DONE, ".services.build"))
     lacking = {path for path in theirs - set(OURS) if not path.startswith(named_as_a_whole)}
     assert lacking == {f".{section}.external.name" for section in ("networks", "volumes", "secrets", "configs")}
-    assert set(OURS) - theirs == {""}
+    assert set(OURS) - theirs == {"", ".services.volumes.x-backup"}
 
 
 def test_legacy_external_name_syntax_is_supported(directory) -> None:

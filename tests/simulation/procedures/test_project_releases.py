@@ -125,3 +125,16 @@ async def test_a_typo_does_not_replace_the_database(tmp_path, autojump_clock, mo
         await cluster.run("database create postgres dbb --storage-class local")
         await cluster.run(project("dbb"))
         assert database() == "dbb"
+
+
+async def test_project_does_not_replace_one_from_another_directory(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for name in ("shop", "blog"):
+            (tmp_path / name / "site").mkdir(parents=True)
+            (tmp_path / name / "site/compose.yaml").write_text(
+                json.dumps({"services": {"web": service(cluster, name)}})
+            )
+        await cluster.run(f"deploy {tmp_path}/shop/site -n default")
+        refused = await cluster.fail(f"deploy {tmp_path}/blog/site -n default", 4)
+        assert "shop/site" in refused and "--name" in refused and running(cluster) == ["web shop"]
+        await cluster.run(f"deploy {tmp_path}/shop/site -n default --dry-run")

@@ -55,6 +55,8 @@ class Founders(dict):
     def addresses(self):
         return dict(self)
 
+    joined_addresses = addresses
+
 
 @contextmanager
 def certificate_service_of(directory, members, now=None):

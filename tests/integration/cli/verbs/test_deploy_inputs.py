@@ -67,17 +67,6 @@ def test_compose_files_and_profiles_are_chosen_and_an_override_is_announced(cli:
     assert deployed(f"-f {tmp_path}/compose.yaml --profile full") == (["mail", "web"], False)
 
 
-def test_compose_project_does_not_replace_one_from_another_directory(cli: Cli, tmp_path: Path) -> None:
-    for name in ("shop", "blog"):
-        (tmp_path / name / "site").mkdir(parents=True)
-        (tmp_path / name / "site/compose.yaml").write_text(f"services: {{web: {{image: {name}}}}}")
-    cli(f"deploy {tmp_path}/shop/site --timeout 0s")
-    refused = cli(f"deploy {tmp_path}/blog/site --timeout 0s")
-    assert refused.exit_code == 4 and "shop/site" in refused.output and "--name" in refused.output
-    assert cli.ok("get deploy/web -n site -o jsonpath={..image}").strip() == "shop"
-    cli.ok(f"deploy {tmp_path}/shop/site --dry-run")
-
-
 def variables_of(cli: Cli, name: str) -> dict[str, str]:
     sources = cli.ok(f"get deploy/{name} -o jsonpath={{..secretRef.name}}").split()
     data = (json.loads(cli.ok(f"get secret {each} -o json"))["data"] for each in sources)
