@@ -220,6 +220,10 @@ starter-projects: venv
 	@.ci/packages mmdebstrap debian-archive-keyring
 	@$(BIN)/python -m tests.support.cluster.starter_projects
 
+.PHONY: fleet-packages
+fleet-packages: debian-packages
+	@$(BIN)/python -m tests.fleet.setup
+
 .tmp/haproxy-%: | venv
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@
 

@@ -18,7 +18,7 @@ class Area(NamedTuple):
 AREAS = {
     "core": Area(
         "*.py py.typed util api/*.py api/core api/encoding api/machinery master/state /requirements.lock",
-        "bench cluster demo install integration kubernetes simulation",
+        "bench cluster demo fleet install integration kubernetes simulation",
         "main_job",
     ),
     "store": Area(
@@ -82,7 +82,7 @@ AREAS = {
         "master/status/operation_checks.py",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/test_app_releases.py "
         "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
-        "cluster/test_app_releases.py cluster/test_released_applications.py cluster/data/test_updates.py",
+        "cluster/test_app_releases.py cluster/test_released_applications.py cluster/data/test_updates.py fleet",
     ),
     "images": Area(
         "api/images cli/builds cli/verbs/image.py master/builds worker/agent/images",
@@ -93,25 +93,25 @@ AREAS = {
         "master/sources outbound cli/sources.py cli/verbs/source.py",
         "integration/master/sources integration/outbound cluster/test_push.py "
         "cluster/test_push_compose.py cluster/test_sources.py "
-        "install/test_sources.py",
+        "install/test_sources.py fleet",
     ),
     "compose": Area(
         "compose cli/from_docker cli/objects/compose_release.py cli/verbs/compose.py",
         "integration/compose integration/cli/from_docker kubernetes/test_compose.py "
-        "simulation/procedures/test_compose.py cluster/test_compose.py cluster/data/test_from_docker.py",
+        "simulation/procedures/test_compose.py cluster/test_compose.py cluster/data/test_from_docker.py fleet",
     ),
     "volumes": Area(
         "api/storage master/storage master/volume_rules master/operations cli/volumes worker/agent/storage "
         "worker/agent/volumes worker/agent/host/volumes",
         "simulation/operations simulation/replication integration/master/storage integration/worker/agent/volumes "
         "integration/cli/verbs/test_volume_*.py cluster/volumes cluster/data/test_[rst]*.py "
-        "cluster/data/test_confinement.py simulation/procedures simulation/combinations",
+        "cluster/data/test_confinement.py simulation/procedures simulation/combinations fleet",
         "storage nfs replicated",
     ),
     "backups": Area(
         "backup master/cluster_backups cli/backup_operations.py cli/verbs/backup*.py cli/verbs/init_restore.py",
         "integration/backup simulation/restore cluster/test_backups.py cluster/data/test_restore.py "
-        "cluster/data/test_schedule.py",
+        "cluster/data/test_schedule.py fleet",
     ),
     "databases": Area(
         "master/clones master/databases applications/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
@@ -119,14 +119,15 @@ AREAS = {
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
         "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py cluster/data/test_dumps.py "
-        "integration/applications/databases cluster/data/test_superuser.py simulation/combinations",
+        "integration/applications/databases cluster/data/test_superuser.py simulation/combinations fleet",
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",
         "cluster/plugins cluster/pods/test_devices.py kubernetes/test_device_allocation.py",
     ),
     "rewind": Area(
-        "master/rewind", "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py"
+        "master/rewind",
+        "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py fleet",
     ),
     "diagnostics": Area(
         "doctor master/explain master/history master/logs master/metrics master/notifications master/status "

@@ -1,0 +1,98 @@
+"""The cluster with its surroundings, the applications on it, and the client that keeps writing to them."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+
+import httpx
+
+from tests.cluster.cluster import Cluster
+from tests.cluster.lab import Lab, registry
+from tests.cluster.lab.images import push
+from tests.cluster.lab.inside import entered
+from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
+from tests.fleet import images
+from tests.fleet.applications import APPLICATIONS
+from tests.fleet.applications.application import Application
+from tests.fleet.shell import Shell
+from tests.support.backup.servers import Garage
+
+_MASTERS = ("h1", "h2", "h3")  # two of them are also workers, which is the least that survives the loss of a host
+SPARE_HOST = "h4"
+HOSTS = (*_MASTERS, SPARE_HOST)
+_PAUSE_SECONDS = 3
+_MIRROR = f'{{"spec":{{"registries":[{{"prefix":"docker.io","mirrors":["{REGISTRY}"]}}]}}}}'
+
+
+class Fleet:
+    def __init__(self, cluster: Cluster, bucket: Garage, cleanup: ExitStack) -> None:
+        self.cluster, self.bucket, self.shell = cluster, bucket, Shell(cluster)
+        self.applications = [each(self.shell, cleanup) for each in APPLICATIONS]
+        key = cluster.masters[0].path_on_disk("/var/lib/orchestr8/master/pki/recovery.key")
+        self.recovery_key = key.read_text()
+
+    def __getitem__(self, name: str) -> Application:
+        return next(each for each in self.applications if each.name == name)
+
+    def for_each(self, action: Callable[[Application], object], among: Iterable[Application] = ()) -> list:
+        """Do the same with every application at once, and return the results."""
+        with ThreadPoolExecutor() as threads:
+            return list(threads.map(action, among or self.applications))
+
+    def write(self) -> None:
+        """Write a row and a file to every application. Each must succeed."""
+        self.for_each(lambda application: [application.write(kind) for kind in application.kinds])
+
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        """Keep writing to every application. A request may fail, but one that succeeds counts."""
+        stop = threading.Event()
+
+        def keep_writing(application: Application) -> None:
+            while not stop.wait(_PAUSE_SECONDS):
+                for kind in application.kinds:
+                    with suppress(httpx.HTTPError):
+                        application.write(kind)
+
+        with ThreadPoolExecutor() as thread:
+            writers = thread.submit(self.for_each, keep_writing)
+            try:
+                yield
+            finally:
+                stop.set()
+            writers.result()
+
+    def compare(self) -> list[str]:
+        """Return how the applications differ from their records."""
+
+        def compare_one(application: Application) -> list[str]:
+            try:
+                violations = application.compare()
+            except httpx.HTTPError as error:
+                violations = [f"it does not work: {error}"]
+            return [f"{application.name}: {each}" for each in violations]
+
+        return [each for violations in self.for_each(compare_one) for each in violations]
+
+
+@contextmanager
+def open_fleet(lab: Lab) -> Iterator[Fleet]:
+    """Start an empty cluster, a mirror of Docker Hub and an S3 server. This thread joins their network."""
+    with ExitStack() as cleanup:
+        cleanup.enter_context(entered(lab.segment))
+        cluster = cleanup.enter_context(Cluster(lab, _MASTERS, _MASTERS[:2]))
+        bucket = cleanup.enter_context(Garage(lab.directory / "garage", lab))
+        for host in lab.hosts:
+            host.write("/etc/timezone", "Etc/UTC\n")  # Debian 13 has none, but Compose files still mount it
+        registry.start(lab)
+        cluster.start_masters()
+        cluster.start_workers()
+        fleet = Fleet(cluster, bucket, cleanup)
+        for stand_ins in (images.databases, *(each.images for each in fleet.applications)):
+            for image in stand_ins():
+                push(image, f"{lab[REGISTRY_HOST].ip}:5000")
+        fleet.shell(f"orchestr8 patch clustersettings cluster --type merge -p '{_MIRROR}'")
+        yield fleet

@@ -1,0 +1,245 @@
+"""The life of the fleet. Each step uses the commands of the guides, and ends when they report success."""
+
+from __future__ import annotations
+
+import datetime as dt
+import json
+import re
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.cluster.api import until
+from tests.cluster.cluster import ORCHESTR8
+from tests.fleet import reports
+from tests.fleet.applications.application import Application
+from tests.fleet.applications.wagtail import BAD_MIGRATION
+from tests.fleet.fleet import SPARE_HOST, Fleet
+from tests.fleet.record import Kind
+
+Step = Callable[[Fleet], None]
+
+
+def take(fleet: Fleet, step: Step) -> None:
+    """Take a step while the client writes. The comparison does not wait, because the step has reported success."""
+    with fleet.writing():
+        step(fleet)
+    check(fleet)
+
+
+def check(fleet: Fleet) -> None:
+    violations = fleet.compare()
+    assert not violations, "\n".join(violations)
+    fleet.write()
+    reports.check_reports(fleet)
+
+
+def deploy(fleet: Fleet) -> None:
+    """Every other step needs this one first."""
+    keys = " ".join(f"--from-literal={name}={value}" for name, value in fleet.bucket.credentials.items())
+    fleet.shell(f"orchestr8 create secret generic s3-keys -n kube-system {keys}")
+    fleet.shell(f"orchestr8 backup target set '{fleet.bucket.address}' --secret s3-keys")
+    fleet.for_each(lambda application: application.install())
+    check(fleet)
+
+
+# -- releases ---------------------------------------------------------------------------------------
+
+
+def release_changes(fleet: Fleet) -> None:
+    fleet.for_each(_release_next_edition)
+
+
+def roll_back_and_change_an_option(fleet: Fleet) -> None:
+    """rollback.md: a plain rollback keeps the data. It holds until a new commit or image arrives."""
+
+    def roll_back(application: Application) -> None:
+        earlier = application.edition, application.source
+        _release_next_edition(application)
+        application.run(f"rollback app/{application.name} --yes --wait")
+        application.edition, application.source = earlier
+        application.change_an_option()
+
+    fleet.for_each(roll_back)
+
+
+def upgrade(fleet: Fleet) -> None:
+    def release_newest(application: Application) -> None:
+        application.version = application.versions[-1]
+        application.release()
+
+    fleet.for_each(release_newest, [each for each in fleet.applications if len(each.versions) > 1])
+
+
+def undo_a_migration_and_change_an_option(fleet: Fleet) -> None:
+    bakery, migration = fleet["bakery"], "home/migrations/0003_tidy_up.py"
+    earlier, row, pushed_at = (bakery.edition, bakery.source), bakery.write(Kind.ROW), time.time()
+    bakery.edition += 1
+    bakery.release({migration: BAD_MIGRATION})
+    assert row.name not in bakery.list_rows()
+    bakery.run("rollback app/bakery --with-data --yes --wait")
+    bakery.edition, bakery.source = earlier
+    for each in fleet.applications:
+        if each.namespace == bakery.namespace:  # rollback.md: this sets aside the later writes of the whole namespace
+            each.record.allow_loss(pushed_at, time.time())
+    bakery.change_an_option()
+    (bakery.repository.directory / migration).unlink()  # for the next commit
+
+
+def rewind(fleet: Fleet) -> None:
+    """rollback.md: the objects return to that second, and files to the nearest earlier snapshot or backup."""
+    forge, saved_at = fleet["forge"], time.time()
+    forge.run("volume backup forge-gitea-dir")
+    forge.version = next(each for each in forge.versions if each != forge.version)
+    forge.release()  # a new image takes a restore point, so no older snapshot is the nearest
+    second = int(time.time()) + 1
+    _release_next_edition(forge)
+    forge.write(Kind.ROW), forge.write(Kind.FILE)
+    asked_at = time.time()
+    forge.run(f"rollback app/forge --at '{dt.datetime.fromtimestamp(second, dt.UTC)}' --yes")
+    forge.edition -= 1
+    forge.record.allow_loss(saved_at, time.time())
+    forge.record.expect_undone(second + 1, asked_at)
+
+
+def _release_next_edition(application: Application) -> None:
+    application.edition += 1
+    application.release()
+
+
+# -- hosts ------------------------------------------------------------------------------------------
+
+
+def drain(fleet: Fleet) -> None:
+    """operate.md: a pod whose volume is only on the node is down until the node is back."""
+    for node in sorted({each["node"] for each in _list_volumes(fleet)}):
+        fleet.shell(f"orchestr8 drain {node}; orchestr8 uncordon {node}")
+        reports.wait_for_health(fleet)
+
+
+def move_the_volumes_and_drain(fleet: Fleet) -> None:
+    """operate.md: to avoid that, first move the volumes. The node stays drained during the comparison."""
+    drained = _gather_volumes(fleet)
+    fleet.shell(f"orchestr8 drain {drained}")
+    reports.wait_for_health(fleet)
+
+
+def lose_a_host(fleet: Fleet) -> None:
+    """bad-days.md: `status` shows the commands that restore the volumes on another node."""
+    fleet.shell(f"orchestr8 uncordon {_gather_volumes(fleet)}")
+    volumes, saved = _list_volumes(fleet), _back_up(fleet)
+    fleet.cluster.lab[volumes[0]["node"]].power_off()
+    reports.wait_for_health(fleet, "Down", *(each.name for each in fleet.applications if each.kinds))
+    commands = until(
+        "`status` has a command for each volume",
+        lambda: re.findall(r"orchestr8 volume restore .* --to \S+", fleet.shell("orchestr8 status", check=False)),
+        holds=lambda found: len(found) == len(volumes),
+        seconds=300,
+        step=5,
+    )
+    with ThreadPoolExecutor(len(commands)) as terminals:  # each waits for pods that may need the other volumes too
+        list(terminals.map(fleet.shell, (f"{each} --yes" for each in commands)))
+    _allow_loss_since_backups(saved)
+    reports.wait_for_health(fleet)
+
+
+def bring_the_host_back(fleet: Fleet) -> None:
+    """Its older copies of the data must not return."""
+    fleet.cluster.repair()
+    reports.wait_for_health(fleet)
+
+
+def lose_everything(fleet: Fleet) -> None:
+    """lost-masters.md: restore on one new host. The lab has no systemd, so this starts the roles by hand."""
+    cluster, saved = fleet.cluster, _back_up(fleet)
+    former = [each.name for each in cluster.workers]
+    for each in {*cluster.masters, *cluster.workers}:
+        each.power_off()
+    cluster.masters = cluster.workers = [host := cluster.lab[SPARE_HOST]]
+    host.write("/root/key", fleet.recovery_key, 0o600)
+    keys = " ".join(f"{name}={value}" for name, value in fleet.bucket.credentials.items())
+    options = f"--with-volumes --address {host.ip} --recovery-key-file key"
+    fleet.shell(f"{keys} orchestr8 master init {options} --restore '{fleet.bucket.address}'")
+    cluster.start_master(host.name)
+    cluster.connect()
+    for name in former:
+        fleet.shell(f"orchestr8 node remove {name} --force")
+    cluster.start_workers()
+    assert "the restore is complete" in fleet.shell("orchestr8 master init --await-restore")  # as --worker ends
+    _allow_loss_since_backups(saved)
+
+
+def _list_volumes(fleet: Fleet) -> list[dict]:
+    return json.loads(fleet.shell("orchestr8 volume list -A -o json", quiet=True))["volumes"]
+
+
+def _gather_volumes(fleet: Fleet) -> str:
+    """Move all volumes to the worker that has a directory, which cannot move. Return the other worker."""
+    volumes = _list_volumes(fleet)
+    (filled,) = {each["node"] for each in volumes if each["storageClass"] == "host-directory"}
+    (emptied,) = (each.name for each in fleet.cluster.workers if each.name != filled)
+    for each in volumes:
+        if each["node"] == emptied:
+            fleet.shell(f"orchestr8 volume move {each['claim']} -n {each['namespace']} --to {filled} --stop-pods")
+    return emptied
+
+
+def _back_up(fleet: Fleet) -> dict[tuple[Application, Kind], float]:
+    """Make the backups that the schedule would make within a day. Return up to when the data is reported as safe."""
+    fleet.write()
+    saved = {(each, kind): time.time() for each in fleet.applications for kind in each.kinds}
+    for each in _list_volumes(fleet):
+        fleet.shell(f"orchestr8 volume backup {each['claim']} -n {each['namespace']}")
+    until(
+        "the images and the cluster's state are backed up",
+        lambda: (reports.list_problems(fleet), _show_target_on_leader(fleet)),
+        holds=lambda it: it[1]["isCurrent"] and "ImageNotBackedUp" not in str(it[0]),
+        seconds=900,
+        step=3,
+    )
+    reports.check_backups(fleet, min(saved.values()))
+    fleet.write()
+    saved[fleet["bakery"], Kind.ROW] = _wait_for_archive(fleet["bakery"], "db")
+    return saved
+
+
+def _show_target_on_leader(fleet: Fleet) -> dict:
+    """Only the leader knows whether the target has the current state. A master's own kubeconfig tries it first."""
+    leader, file = fleet.cluster.lab[fleet.cluster.leader()], "/root/own.kubeconfig"
+    leader.run([ORCHESTR8, "kubeconfig", "-o", file])
+    return json.loads(leader.run([ORCHESTR8, "backup", "target", "show", "--kubeconfig", file, "-o", "json"]).stdout)
+
+
+def _wait_for_archive(application: Application, database: str) -> float:
+    """databases.md: PostgreSQL also uploads its changes every 30 seconds."""
+
+    def read_end() -> float:
+        ends = re.findall(
+            r"Any second from .* to (.*)", application.run(f"database list-backups {database}", quiet=True)
+        )
+        return dt.datetime.fromisoformat(ends[-1]).timestamp() if ends else 0
+
+    now = time.time()
+    return until("the archive has the last write", read_end, holds=lambda end: end > now, seconds=600, step=3)
+
+
+def _allow_loss_since_backups(saved: dict[tuple[Application, Kind], float]) -> None:
+    """lost-masters.md: all writes since the backup are lost."""
+    for (application, kind), at in saved.items():
+        application.record.allow_loss(at, time.time(), [kind])
+
+
+# The second column says whether the short version, in CI, takes the step.
+STEPS: list[tuple[Step, bool]] = [
+    (release_changes, True),
+    (roll_back_and_change_an_option, False),
+    (upgrade, False),
+    (undo_a_migration_and_change_an_option, False),
+    (rewind, False),
+    (drain, False),
+    (move_the_volumes_and_drain, False),
+    (lose_a_host, False),
+    (bring_the_host_back, False),
+    (lose_everything, True),
+    (release_changes, False),
+]
