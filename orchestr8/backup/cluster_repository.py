@@ -1,11 +1,12 @@
 """The restic repository in the backup target that holds the cluster state.
 
 Each backup in it is one file, the same encrypted archive that `backup create` writes. It is tagged with the fingerprint
-of the cluster's first CA, in place of a volume's UID.
+of the cluster's first CA, in place of a volume's UID. Further tiny snapshots hold the owner records (ownership.py).
 """
 
 from __future__ import annotations
 
+import datetime as dt
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,6 +15,7 @@ from pathlib import Path
 import trio
 
 from orchestr8.backup.manager import BackupManager
+from orchestr8.backup.ownership import OwnerRecord, parse_record
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.address import (
     CLUSTER_REPOSITORY,
@@ -28,6 +30,8 @@ from orchestr8.backup.restic.runner import Restic, open_restic
 from orchestr8.errors import BadRequest, Conflict
 
 STATE_FILE = "cluster.o8b"
+_OWNER = "owner"
+_OWNER_RECORD_TIME = dt.datetime(2000, 1, 1, tzinfo=dt.UTC)  # so that restic's `latest` is always a backup
 
 
 def cluster_repository(address: str, credentials: dict[str, str], key: RecoveryKey) -> Repository:
@@ -67,6 +71,20 @@ async def open_own_repository(
             yield restic, backups
             return
     raise Conflict("the target holds the backups of another cluster: choose another directory or prefix")
+
+
+async def read_owner_records(restic: Restic) -> list[OwnerRecord]:
+    return [record for each in await restic.list_snapshots() if (record := parse_record(each.tag(_OWNER)))]
+
+
+async def add_owner_record(restic: Restic, record: OwnerRecord) -> None:
+    directory = restic.private_directory / _OWNER
+    try:
+        await trio.Path(directory).mkdir(exist_ok=True)
+        await trio.Path(directory, _OWNER).write_text(f"{record}\n")
+    except OSError as error:
+        raise ResticFailed(f"cannot record the owner of the backup target: {error}") from error
+    await restic.save_snapshot(directory, _OWNER_RECORD_TIME, f"{_OWNER}={record}")
 
 
 async def upload_state(keeper: BackupManager, restic: Restic) -> None:

@@ -264,7 +264,8 @@ class BackupManager:
             if self._location.settings.enabled:
                 nursery.start_soon(self._run_schedule)
                 for address in self._location.settings.targets:
-                    subdirectory = f"{self.clusters[0][:16]}/{self.me}"
+                    history = self.store.status().history  # a restored copy has the same CA and names
+                    subdirectory = f"{self.clusters[0][:16]}/{self.me}{f'.{history}' if history.epoch else ''}"
                     nursery.start_soon(
                         keep_copies,
                         address,

@@ -42,6 +42,7 @@ from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.cluster_backups.route import BackupHandler
+from orchestr8.master.cluster_backups.target_owner import GuardedStreams
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
@@ -383,7 +384,7 @@ def _api_deps(
     rpc_service.include(cluster_status.service())
     return ApiDeps(
         store=store,
-        sessions=nodes.workers,
+        sessions=GuardedStreams(nodes.workers, backups.owner) if backups is not None else nodes.workers,
         names=context.names,
         clock=context.clock,
         verifier=verify,

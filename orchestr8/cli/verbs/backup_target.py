@@ -44,8 +44,11 @@ def target() -> None:
 @target.command("set")
 @click.argument("address", metavar="URL")
 @click.option("--secret", default="", metavar="NAME", help="Secret with the target's keys.")
+@click.option(
+    "--take-over", is_flag=True, help="Take the target from another copy of this cluster, whose backups stop."
+)
 @with_cluster
-def set_(cluster: Cluster, address: str, secret: str) -> None:
+def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
     """Test a target, and back up the cluster and its volumes there.
 
     For S3, the Secret needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, it needs ssh-privatekey and
@@ -55,13 +58,16 @@ def set_(cluster: Cluster, address: str, secret: str) -> None:
     from orchestr8.backup.restic.address import normalize_address
 
     address = normalize_address(address)
+    params: dict[str, Any] = {"address": address, "secret": secret, "namespace": cluster.namespace}
+    if take_over:  # older masters reject the field
+        params["takeOver"] = True
     try:
-        done = run_operation(
-            cluster, f"{_PATH}/set", {"address": address, "secret": secret, "namespace": cluster.namespace}
-        )
+        done = run_operation(cluster, f"{_PATH}/set", params)
     except NotFound as error:
         raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error
     echo(f"backup target set to {address}")
+    if done.get("ownership") == "pending":
+        echo("Backups start in about three minutes, once the last owner has stopped: orchestr8 backup target show")
     if done["copiedTo"]:
         echo(
             f'The Secret "{secret}" was copied to kube-system/{done["copiedTo"]}. Repeat this command to update it.\n'
@@ -88,7 +94,10 @@ def show(cluster: Cluster, output_format: str | None) -> None:
     if response["target"] is None:
         raise Failure("the cluster has no backup target", "set one with `orchestr8 backup target set URL`", NOT_FOUND)
     copies, state = response["copies"], "not copied yet"
-    if copies and copies["problem"]:
+    ownership = response.get("ownership") or {}
+    if ownership.get("cause"):
+        state = "waiting for the target" if ownership["state"] == "pending" else "not copied: another cluster's target"
+    elif copies and copies["problem"]:
         state = "failing"
     elif copies:
         age = dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(copies["at"])
@@ -96,6 +105,8 @@ def show(cluster: Cluster, output_format: str | None) -> None:
     row = [response["target"]["address"], response["target"]["secret"] or "<none>", state]
     output.TextTable(["Target", "Secret", "Cluster state"]).show([row])
     output.print_warnings([copies["problem"]] if copies and copies["problem"] else [])
+    if ownership.get("cause"):
+        output.print_warnings([f"{ownership['cause']}. Next: {ownership['remedy']}"])
 
 
 @target.command()

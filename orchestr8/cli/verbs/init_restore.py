@@ -112,6 +112,8 @@ def _replace_state(
     def adjust(state: State) -> None:
         _require_lost(members, cluster_settings(state.view()).spec.api.address)
         source.adjust(state, now, with_volumes=with_volumes, starts=options.starts)
+        if recovery.await_target(state):
+            echo("backups resume about three minutes after this master starts, unless the former cluster still runs")
         if options.also_worker:
             addresses = list(filter(None, (address, hosts.get(replaced))))
             if node := recovery.remove_replaced_node(state, (name, adoption.node_name()), replaced, addresses):

@@ -20,13 +20,14 @@ from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_l
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.backup import archive
 from orchestr8.backup.cluster_repository import STATE_FILE
+from orchestr8.backup.ownership import PENDING
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.address import home_directory_hint
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.errors import CorruptState, NotFound, Orchestr8Error, from_code
 from orchestr8.master.state.batches import key_of, put
-from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_writes
+from orchestr8.master.volume_rules.backup_target import TARGET_KEY, ownership_writes, read_target, target_writes
 from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
@@ -66,6 +67,14 @@ def adopt_target(
     stored = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
     if target is None or target.address != address or stored != credentials:
         _apply(state, target_writes(view, address, credentials or "", names, now))
+
+
+def await_target(state: State) -> bool:
+    """Hold the scheduled backups until the leader has taken the target over. Return whether there is a target."""
+    _, writes = ownership_writes(state.view(), PENDING)
+    if writes:
+        _apply(state, writes)
+    return bool(writes)
 
 
 def request_volume_restores(state: State) -> None:

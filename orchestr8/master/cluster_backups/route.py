@@ -9,7 +9,7 @@
     PUT  backups/uploads/ID?offset=N             bytes               upload part of a file, in order
     POST backups/uploads/ID/verify, .../restore, .../volumes         as above
     GET  backups/target                                              show the backup target
-    POST backups/target/set                      {address, secret}   test and store the backup target
+    POST backups/target/set                      {address, secret}   test and store it; also {takeOver}
     POST backups/target/remove                                       stop using the backup target
 
 Slow operations respond with one JSON object per line: {"step": ...} while they run, then {"result": ...} or {"error":
@@ -40,6 +40,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.cluster_backups import target
 from orchestr8.master.cluster_backups.target_copies import keep_target_copies
+from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.cluster_backups.volume_changes import describe_volume_changes
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
@@ -57,6 +58,7 @@ class _BackupParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", f
 class BackupHandler:
     def __init__(self, keeper: BackupManager, peers: BackupPeers, names: NameGenerator, clock: Clock) -> None:
         self.keeper = keeper
+        self.owner = TargetOwner(keeper, names)
         self._clock = clock
         self._peers = peers
         self._names = names
@@ -65,7 +67,8 @@ class BackupHandler:
         """Create backups and copy them to the targets, forever."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.keeper.run)
-            nursery.start_soon(keep_target_copies, self.keeper, self._clock)
+            nursery.start_soon(self.owner.run)
+            nursery.start_soon(keep_target_copies, self.keeper, self.owner, self._clock)
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response | StreamResponse:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""
@@ -112,7 +115,9 @@ class BackupHandler:
                 return json_response(target.describe_target(self.keeper))
             case "POST", ["set"]:
                 params = request.json(target.TargetParams)
-                return _progress_response(lambda _: target.set_target(self.keeper, params, self._names, self._clock))
+                return _progress_response(
+                    lambda _: target.set_target(self.keeper, self.owner, params, self._names, self._clock)
+                )
             case "POST", ["remove"]:
                 return json_response(await target.remove_target(self.keeper, self._names))
         raise NotFound(NO_SUCH_RESOURCE)

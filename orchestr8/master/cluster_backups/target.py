@@ -15,10 +15,18 @@ from orchestr8.backup.cluster_repository import (
     upload_state,
 )
 from orchestr8.backup.manager import BackupManager
+from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
-from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.errors import BadRequest, Conflict, Unavailable
 from orchestr8.master.cluster_backups.target_copies import recovery_digest
-from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_writes
+from orchestr8.master.cluster_backups.target_owner import TargetOwner
+from orchestr8.master.volume_rules.backup_target import (
+    TARGET_KEY,
+    explain_ownership,
+    read_ownership,
+    read_target,
+    target_writes,
+)
 from orchestr8.store.command import PRESENT, Compare, Delete, Txn
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
@@ -27,12 +35,13 @@ from orchestr8.util.names import NameGenerator
 _CHECK_SECONDS = 180.0
 
 
-class TargetParams(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class TargetParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
     """``secret`` is looked up in ``namespace`` first, and then in kube-system."""
 
     address: str
     secret: str = ""
     namespace: str = TARGET_KEY.namespace
+    take_over: bool = False
 
 
 def describe_target(keeper: BackupManager) -> dict[str, Any]:
@@ -43,11 +52,21 @@ def describe_target(keeper: BackupManager) -> dict[str, Any]:
     target = read_target(keeper.store.view())
     copies = (each for each in keeper.status.copies if target and each.target == target.address)
     is_current = bool(target) and keeper.uploaded_digest == recovery_digest(keeper.store.view())
-    return {"target": target, "master": keeper.me, "copies": next(copies, None), "isCurrent": is_current}
+    ownership = read_ownership(keeper.store.view())
+    cause, remedy = ("", "") if ownership == OWNED else explain_ownership(target, ownership)
+    return {
+        "target": target,
+        "master": keeper.me,
+        "copies": next(copies, None),
+        "isCurrent": is_current,
+        "ownership": {"state": ownership, "cause": cause, "remedy": remedy},
+    }
 
 
-async def set_target(keeper: BackupManager, params: TargetParams, names: NameGenerator, clock: Clock) -> dict[str, str]:
-    """Store the target after uploading the cluster state to it. Raises BadRequest, Conflict or Unavailable."""
+async def set_target(
+    keeper: BackupManager, owner: TargetOwner, params: TargetParams, names: NameGenerator, clock: Clock
+) -> dict[str, str]:
+    """Store the target after a write to it has succeeded. Raises BadRequest, Conflict or Unavailable."""
     params = msgspec.structs.replace(params, address=normalize_address(params.address))
     await keeper.store.read_barrier()
     secret = _find_secret(keeper.store.view(), params)
@@ -56,14 +75,21 @@ async def set_target(keeper: BackupManager, params: TargetParams, names: NameGen
     repository = cluster_repository(params.address, credentials, await keeper.key_sync.key())
     with trio.move_on_after(_CHECK_SECONDS) as deadline:
         async with open_own_repository(keeper, repository) as (restic, _):
-            await upload_state(keeper, restic)
+            ownership = await owner.claim(restic, params.address, takes_over=params.take_over)
+            if ownership == OWNED:
+                await upload_state(keeper, restic)
     if deadline.cancelled_caught:
         raise Unavailable(f"the target did not respond within {_CHECK_SECONDS:.0f} s: check its address and the keys")
+    if ownership == FOREIGN:
+        raise Conflict(
+            "another copy of this cluster owns the target: choose another directory or prefix, or add --take-over to "
+            "stop that cluster's backups"
+        )
     is_copied = secret is not None and secret.metadata.namespace != TARGET_KEY.namespace
     view, now = keeper.store.view(), clock.now()
-    writes = target_writes(view, params.address, credentials if is_copied else params.secret, names, now)
+    writes = target_writes(view, params.address, credentials if is_copied else params.secret, names, now, ownership)
     await keeper.store.propose(Txn(names.uid(), (), writes))
-    return {"copiedTo": TARGET_KEY.name if is_copied else ""}
+    return {"copiedTo": TARGET_KEY.name if is_copied else "", "ownership": ownership}
 
 
 async def remove_target(keeper: BackupManager, names: NameGenerator) -> dict[str, str]:

@@ -19,6 +19,7 @@ from orchestr8.api.storage.trash_entry import earlier_uids
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.backup import cluster_repository
 from orchestr8.backup.manager import BackupManager
+from orchestr8.backup.ownership import OWNED, Ownership
 from orchestr8.backup.protocols import CopyStatus
 from orchestr8.backup.restic import output as restic_output
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
@@ -26,7 +27,8 @@ from orchestr8.backup.restic.messages import Retention
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access.operation_requests import operations_in
-from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
+from orchestr8.master.cluster_backups.target_owner import TargetOwner
+from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_ownership, read_target, target_repository
 from orchestr8.master.volume_rules.image_backups import read_image_record
 from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.view import View
@@ -69,20 +71,24 @@ def _backed_up_volumes(view: View) -> list[tuple[str, str, bool]]:
     return sorted((each.metadata.uid, node_of(each), is_claimed(each)) for each in volumes)
 
 
-async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
+async def keep_target_copies(keeper: BackupManager, owner: TargetOwner, clock: Clock) -> None:
     """Keep the cluster state in the target up to date, forever."""
 
-    def triggers() -> tuple[str, bool, object]:
-        return recovery_digest(keeper.store.view()), keeper.store.leads, keeper.status.newest
+    def triggers() -> tuple[str, bool, Ownership, object]:
+        view = keeper.store.view()
+        return recovery_digest(view), keeper.store.leads, read_ownership(view), keeper.status.newest
 
     retry_seconds = 0.0
     while True:
         handled, pause_seconds = triggers(), _CHECK_SECONDS
-        digest, leads, _ = handled
+        digest, leads, ownership, _ = handled
         target = read_target(keeper.store.view())
-        if target is None:
+        if target is None or ownership != OWNED:
             keeper.report_target(None)
-        elif problem := await _try_copying(keeper, clock, is_outdated=leads and digest != keeper.uploaded_digest):
+            keeper.uploaded_digest = ""  # another cluster may upload its state
+        elif problem := await _try_copying(
+            keeper, owner, clock, is_outdated=leads and digest != keeper.uploaded_digest
+        ):
             get_logger().warning("cannot copy backups", target=target.address, reason=problem)
             keeper.report_target(CopyStatus(target=target.address, problem=f"{target.address}: {problem}"))
             pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
@@ -98,7 +104,7 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
                     break
 
 
-async def _try_copying(keeper: BackupManager, clock: Clock, *, is_outdated: bool) -> str | None:
+async def _try_copying(keeper: BackupManager, owner: TargetOwner, clock: Clock, *, is_outdated: bool) -> str | None:
     """Return why the copy failed, or "". Return None if it was abandoned because the target has changed."""
     target = read_target(keeper.store.view())
     problem: str | None = f"the copy did not finish within {_COPY_SECONDS / 60:.0f} minutes"
@@ -106,7 +112,7 @@ async def _try_copying(keeper: BackupManager, clock: Clock, *, is_outdated: bool
     async def copy() -> None:
         nonlocal problem
         try:
-            await _copy(keeper, clock, is_outdated=is_outdated)
+            await _copy(keeper, owner, clock, is_outdated=is_outdated)
             problem = ""
         except (Orchestr8Error, OSError) as error:
             problem = str(error)
@@ -124,9 +130,12 @@ async def _try_copying(keeper: BackupManager, clock: Clock, *, is_outdated: bool
     return problem
 
 
-async def _copy(keeper: BackupManager, clock: Clock, *, is_outdated: bool) -> None:
+async def _copy(keeper: BackupManager, owner: TargetOwner, clock: Clock, *, is_outdated: bool) -> None:
     repository = target_repository(keeper.store.view(), CLUSTER_REPOSITORY)
-    async with cluster_repository.open_own_repository(keeper, repository) as (restic, backups):
+    async with (
+        cluster_repository.open_own_repository(keeper, repository) as (restic, backups),
+        owner.writing(repository.address),
+    ):
         local_at = keeper.status.newest_at
         if is_outdated or not backups or (local_at and past_time(backups[-1].at, clock.now()) <= local_at):
             await cluster_repository.upload_state(keeper, restic)

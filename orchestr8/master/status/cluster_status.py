@@ -34,6 +34,7 @@ from orchestr8.master.status import report as status
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.address_ranges import differing_ranges, pod_range_problems
+from orchestr8.master.status.problems.backup_target import unowned_target
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.problems.nodes import stalled_nodes
@@ -291,6 +292,7 @@ class ClusterStatus:
             *self._failover.problems(view),
             *self._trash.problems(view),
             *self._backup_problems(now),
+            *unowned_target(view),
             *(each for peer in peers for each in peer.problems),
             *certificate_problems(view, self._keeper.hosts(), self._keeper.trust.authorities, now),
         ]

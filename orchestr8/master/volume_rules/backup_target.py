@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import datetime as dt
+import shlex
 
 import msgspec
 
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.encoding import codec
+from orchestr8.api.fields import change
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.backup.key_sync import shared_key
+from orchestr8.backup.ownership import FOREIGN, OWNED, PENDING, Ownership
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
-from orchestr8.errors import BadRequest, Unavailable
-from orchestr8.store.command import Key, Put
+from orchestr8.errors import BadRequest, Conflict, Unavailable
+from orchestr8.store.command import Compare, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
 
 TARGET_KEY = Key("ConfigMap", "kube-system", "orchestr8-backup-target")
 TARGET_FIELD = "target.json"
+_OWNERSHIP_FIELD = "ownership"
 
 
 class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -29,12 +33,47 @@ class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     secret: str = ""
 
 
+class TargetNotOwned(Conflict):
+    """This cluster may not write to its backup target (backup/ownership.py)."""
+
+
 def read_target(view: View) -> BackupTarget | None:
     record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
     try:
         return msgspec.json.decode(record.data.get(TARGET_FIELD, ""), type=BackupTarget) if record else None
     except msgspec.DecodeError:
         return None
+
+
+def read_ownership(view: View) -> Ownership:
+    """Return what the leader has last found in the target. A cluster without a target has nothing to wait for."""
+    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
+    stored = record.data.get(_OWNERSHIP_FIELD) if record else None
+    return PENDING if stored == PENDING else FOREIGN if stored == FOREIGN else OWNED
+
+
+def ownership_writes(view: View, ownership: Ownership) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
+    """Return the comparisons and writes that store the ownership of the present target, if there is one."""
+    stored, record = view.stored(*TARGET_KEY), view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
+    if stored is None or record is None:
+        return (), ()
+    changed = change(record, data={**record.data, _OWNERSHIP_FIELD: ownership})
+    return (Compare(TARGET_KEY, stored.revision),), (Put(TARGET_KEY, codec.encode(changed)),)
+
+
+def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tuple[str, str]:
+    """Return why the cluster does not write to its target, and what to do."""
+    if target is None:
+        return "the backup target was removed", "orchestr8 backup target show"
+    if ownership == PENDING:
+        cause = "backups are paused for about three minutes: this cluster is taking the target over from its last owner"
+        return cause, "orchestr8 backup target show  # backups resume by themselves, unless that cluster still runs"
+    secret = f" --secret {shlex.quote(target.secret)} -n {TARGET_KEY.namespace}" if target.secret else ""
+    return (
+        "backups have stopped: another copy of this cluster owns the backup target",
+        f"orchestr8 backup target set {shlex.quote(target.address)}{secret} --take-over"
+        "  # this stops the other cluster's backups; in a rehearsal, do nothing",
+    )
 
 
 def target_repository(view: View, path: str) -> Repository:
@@ -55,7 +94,12 @@ def target_repository(view: View, path: str) -> Repository:
 
 
 def target_writes(
-    view: View, address: str, secret: str | dict[str, str], names: NameGenerator, now: dt.datetime
+    view: View,
+    address: str,
+    secret: str | dict[str, str],
+    names: NameGenerator,
+    now: dt.datetime,
+    ownership: Ownership = OWNED,
 ) -> tuple[Put, ...]:
     """Return the writes that store a target. ``secret`` names a Secret in kube-system, or holds keys to store there."""
     metadata = ObjectMeta(name=TARGET_KEY.name, namespace=TARGET_KEY.namespace)
@@ -66,7 +110,8 @@ def target_writes(
     before = read_target(view)
     since = before.since if before is not None and before.address == address else now
     target = BackupTarget(address=address, since=since, secret=secret)
-    objects.append(ConfigMap(metadata=metadata, data={TARGET_FIELD: msgspec.json.encode(target).decode()}))
+    data = {TARGET_FIELD: msgspec.json.encode(target).decode(), _OWNERSHIP_FIELD: ownership}
+    objects.append(ConfigMap(metadata=metadata, data=data))
     return tuple(put_settings(view, each, names, now) for each in objects)
 
 

@@ -19,7 +19,8 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.images.loaded_image import BACKUP_FEATURE, FAILED, FETCHING, LOADED, LoadedImage
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.storage.layout import RESTIC_FEATURE
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.backup.ownership import OWNED
+from orchestr8.master.volume_rules.backup_target import read_ownership, read_target
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -148,16 +149,16 @@ def needed_jobs(view: View, now: dt.datetime) -> Iterator[ImageJob]:
     """Yield the restores, the backups and the prune that are due."""
     if read_target(view) is None or not (nodes := capable_nodes(view)):
         return
-    record = read_image_record(view)
+    record, may_write = read_image_record(view), read_ownership(view) == OWNED
     for image in view.list(LoadedImage):
         if (record.has_backup(image) or is_used(view, image)) and is_missing(view, image):
             # The node that it was uploaded to may have all blobs and not have said so yet.
             preferred = tuple(sorted(nodes, key=lambda node: node != image.spec.source))
             yield ImageJob("restore", preferred, image, is_current(view, image))
         holders = tuple(each.node for each in image.status.nodes if each.state == LOADED and each.node in nodes)
-        if holders and not record.has_backup(image) and is_used(view, image):
+        if may_write and holders and not record.has_backup(image) and is_used(view, image):
             yield ImageJob("back up", holders, image)
-    if record.pruned_at is not None and abs(now - record.pruned_at) >= _PRUNE_INTERVAL:
+    if may_write and record.pruned_at is not None and abs(now - record.pruned_at) >= _PRUNE_INTERVAL:
         yield ImageJob("prune", nodes)
 
 

@@ -18,6 +18,7 @@ from orchestr8.backup.cluster_repository import STATE_FILE, cluster_repository
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.cluster_backups import recovery, target
+from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.store.command import Key, Put, Txn
 from orchestr8.util.clock import Clock
@@ -33,7 +34,9 @@ async def test_set_fetch_and_remove(tmp_path: Path, nursery: trio.Nursery, monke
     nursery.start_soon(keeper.key_sync.run)
 
     async def set_target(address: str, secret: str = "") -> None:
-        await target.set_target(keeper, target.TargetParams(address=address, secret=secret), names, Clock())
+        await target.set_target(
+            keeper, TargetOwner(keeper, names), target.TargetParams(address=address, secret=secret), names, Clock()
+        )
 
     with pytest.raises(BadRequest, match="--from-literal=AWS_SECRET_ACCESS_KEY"):
         await set_target("s3://bucket?endpoint=http://127.0.0.1:1", "missing")
@@ -81,7 +84,7 @@ async def set_target(tmp_path, nursery, monkeypatch):
         secret = Secret(metadata=ObjectMeta(name="keys", namespace="default"), data=data)
         await store.propose(Txn(names.uid(), (), (Put(Key("Secret", "default", "keys"), codec.encode(secret)),)))
         params = target.TargetParams(address=address, secret="keys", namespace="default")
-        await target.set_target(keeper, params, names, Clock())
+        await target.set_target(keeper, TargetOwner(keeper, names), params, names, Clock())
         return read_target(store.view()).address
 
     return set_target

@@ -6,9 +6,9 @@ import datetime as dt
 import random
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8.api.core.namespace import Namespace
@@ -19,6 +19,7 @@ from orchestr8.config import BackupSection, NetworkSection
 from orchestr8.errors import Orchestr8Error, Unavailable, from_code
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
+from orchestr8.rpc.methods.nodes import History
 from orchestr8.store.command import Result, StageChunk, SwapState, Txn, encode_batch
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
@@ -54,6 +55,7 @@ class LocalStore:
         self.state = state or with_kube_system()
         self.leads = True
         self.quorum = True
+        self.history = History()
         self.refuse: Callable[[Txn | StageChunk | SwapState], Orchestr8Error | None] = lambda command: None
         self.write_pauses = Pause()
         self._members = {name: f"{name}:7443" for name in members}
@@ -69,7 +71,7 @@ class LocalStore:
         return StateDump(self.state.revision, self.state.dump_for_backup())
 
     def status(self) -> Any:
-        return msgspec.defstruct("Status", [("members", dict), ("epoch", int)])(self._members, 0)
+        return SimpleNamespace(members=self._members, epoch=self.history.epoch, history=self.history)
 
     async def propose(self, txn: Txn | StageChunk | SwapState) -> Result:
         await trio.lowlevel.checkpoint()

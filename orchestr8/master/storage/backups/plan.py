@@ -16,11 +16,12 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import BackupPolicy, is_opted_out
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, awaits_trial
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.ownership import OWNED
 from orchestr8.backup.restic.messages import BackupRecord, Retention
 from orchestr8.limits import REWIND_SECONDS
 from orchestr8.master.storage.access.serving_nodes import holds_volume, node_serving
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.backup_target import read_ownership, read_target
 from orchestr8.master.volume_rules.volume_backups import claim_of, next_backup_at, status_in
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future, past_time
@@ -87,7 +88,7 @@ def is_gone(last: CompletedBackup | None, backups: Sequence[BackupRecord]) -> bo
 def due_runs(view: View, now: dt.datetime) -> Iterator[DueRun]:
     """Yield the most overdue backup or trial restore of each volume, if it can run."""
     target = read_target(view)
-    if target is None:
+    if target is None or read_ownership(view) != OWNED:
         return
     for volume in view.list(PersistentVolume):
         claim = claim_of(view, volume)

@@ -45,7 +45,7 @@ from orchestr8.master.storage.backups.catalog import check_has_restic, read_repo
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.purges import record_purge
 from orchestr8.master.storage.recovery.points import count_needed_backups
-from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target, target_repository
+from orchestr8.master.volume_rules.backup_target import BackupTarget, TargetNotOwned, read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -164,7 +164,7 @@ class BackupRunner:
             if obstacle:
                 report = msgspec.structs.replace(report, unchecked=report.unchecked.adding("the database", obstacle))
             event = "Normal", "BackupVerified", _describe_trial(backups[-1], report, server)
-        except Unavailable as error:  # losing the node says nothing about the backup, so the verification stays due
+        except (Unavailable, TargetNotOwned) as error:  # this says nothing about the backup, so the trial stays due
             await self._emit("Warning", "BackupVerificationInterrupted", f"The trial restore stopped: {error.message}")
             raise
         except Orchestr8Error as error:

@@ -44,7 +44,7 @@ def test_digest_changes_when_an_operation_ends_and_not_when_it_begins():
 
 
 async def test_an_upload_that_hangs_ends_when_its_target_is_removed(nursery, monkeypatch, autojump_clock):
-    async def hang(keeper, clock, is_outdated):
+    async def hang(keeper, owner, clock, is_outdated):
         async with upload:
             store.view = filled().view
             await trio.sleep_forever()
@@ -52,6 +52,6 @@ async def test_an_upload_that_hangs_ends_when_its_target_is_removed(nursery, mon
     upload, reports, store = trio.Lock(), [], SimpleNamespace(view=filled(TARGET).view, leads=False)
     keeper = SimpleNamespace(store=store, status=SimpleNamespace(newest=None), report_target=reports.append)
     monkeypatch.setattr(target_copies, "_copy", hang)
-    nursery.start_soon(target_copies.keep_target_copies, keeper, None)
+    nursery.start_soon(target_copies.keep_target_copies, keeper, None, None)
     await trio.sleep(10)
     assert not upload.locked() and reports == [None]
