@@ -72,7 +72,7 @@ class NodeService:
         *,
         me: str,
         members: Mapping[str, str],
-        history: Callable[[], node_rpc.History],
+        history: Callable[[], node_rpc.RaftHistory],
         dial: Dial,
         clock: Clock,
         names: NameGenerator,
@@ -165,7 +165,7 @@ class NodeService:
         masters = list(self._members.values())
         return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, may_pin, history)
 
-    async def _confirm_history(self, peer: RpcPeer, params: None) -> node_rpc.History:
+    async def _confirm_history(self, peer: RpcPeer, params: None) -> node_rpc.RaftHistory:
         await self._store.read_barrier()
         return self._history()
 

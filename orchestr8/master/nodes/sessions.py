@@ -26,7 +26,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.state.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.methods import Params, Response, RpcCall, RpcStream, TypedStream, sites, volumes, workers
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.upgrade.inbox import UPGRADE_HOST
 from orchestr8.util.retries import Backoff
@@ -66,7 +66,7 @@ class ReportParams(msgspec.Struct, frozen=True):
     ages: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)]
     silent: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = ()
     skipping: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
-    history: History | None = None
+    history: RaftHistory | None = None
 
 
 class RelayParams(msgspec.Struct, frozen=True):
@@ -99,7 +99,7 @@ class WorkerSessions:
         self,
         me: str,
         members: dict[str, str],
-        history: Callable[[], History],
+        history: Callable[[], RaftHistory],
         dial: Dial,
         heartbeats: Heartbeats,
         rng: random.Random,

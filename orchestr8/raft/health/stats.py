@@ -11,7 +11,7 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.health.disk_reserve import DiskReserve
 from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class RaftStatus:
     has_kept_log: bool = False
     longer_log: str = ""
     replacement: Replacement | None = None
-    history: History = field(default_factory=History)
+    history: RaftHistory = field(default_factory=RaftHistory)
 
 
 @dataclass(frozen=True, slots=True)

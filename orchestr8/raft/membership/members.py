@@ -21,7 +21,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from orchestr8.raft.core.quorum import is_majority
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.util.digits import is_whole_number
 
 INVITED = "?"  # id of a member that may join with an empty disk but has not joined yet
@@ -61,8 +61,8 @@ class Members(msgspec.Struct, frozen=True, array_like=True):
         return {name: address for name, address in self.addresses.items() if self.members[name].id != INVITED}
 
     @property
-    def history(self) -> History:
-        return History(self.epoch, self.cluster)
+    def history(self) -> RaftHistory:
+        return RaftHistory(self.epoch, self.cluster)
 
     def is_member(self, name: str, id: str) -> bool:
         return name in self.members and self.members[name].id == id

@@ -31,11 +31,11 @@ from orchestr8.raft.membership.replaced import (
 )
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.methods import RpcCall
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcPeer
 
-IS_ALIVE = RpcCall[History, bool]("raft.is_alive", MASTERS)  # older versions lack this method
+IS_ALIVE = RpcCall[RaftHistory, bool]("raft.is_alive", MASTERS)  # older versions lack this method
 _RECENT_SECONDS = 30.0  # covers several elections, and the restart of a master
 _ASK_SECONDS = 2.0
 
@@ -83,7 +83,7 @@ class Succession:
                 await save_replacement(self._disk, self.replacement)
         return True
 
-    async def serve(self, _peer: RpcPeer, history: History) -> bool:
+    async def serve(self, _peer: RpcPeer, history: RaftHistory) -> bool:
         """Return whether this master knows that the cluster with this history is alive."""
         is_alive = self._had_quorum_recently or self.outlasted_epoch > history.epoch
         return history == self._replica.members.history and self.replacement is None and is_alive

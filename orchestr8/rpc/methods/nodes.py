@@ -23,7 +23,7 @@ _EVENTS_PER_CALL = 200
 _CONTAINERS_MAX = 256  # per pod
 
 
-class History(msgspec.Struct, frozen=True):
+class RaftHistory(msgspec.Struct, frozen=True):
     """Tells a cluster apart from the copies that were recovered or restored from it, which have the same CA."""
 
     epoch: int = 0
@@ -36,7 +36,7 @@ class History(msgspec.Struct, frozen=True):
 class RegisterParams(msgspec.Struct, frozen=True):
     node: bytes  # JSON of a Node
     local_ip: str = ""  # the source address as the worker sees it; older workers do not send it
-    history: History | None = None  # of the masters that the worker follows; others raise Superseded
+    history: RaftHistory | None = None  # of the masters that the worker follows; others raise Superseded
 
 
 class NodeRegistration(msgspec.Struct, frozen=True):
@@ -45,7 +45,7 @@ class NodeRegistration(msgspec.Struct, frozen=True):
     heartbeat_seconds: float = limits.HEARTBEAT_SECONDS
     masters: list[str] = []
     may_pin_sandboxes: bool = False  # no rollback leads to a worker that would remove pods without an infra container
-    history: History | None = None
+    history: RaftHistory | None = None
 
 
 class HeartbeatParams(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -245,7 +245,7 @@ class ReclaimedImage(msgspec.Struct, frozen=True):
 
 
 NODE_REGISTER = RpcCall[RegisterParams, NodeRegistration]("node.register", NODES)
-NODE_HISTORY = RpcCall[None, History]("node.history", NODES)  # only a master with a quorum responds
+NODE_HISTORY = RpcCall[None, RaftHistory]("node.history", NODES)  # only a master with a quorum responds
 NODE_HEARTBEAT = RpcCall[HeartbeatParams, HeartbeatResult]("node.heartbeat", NODES)
 NODE_LEAVE = RpcCall[LeaveParams, Empty]("node.leave", NODES)
 NODE_ASSIGNMENTS = RpcStream[AssignmentsParams, None, AssignmentsMessage]("node.assignments", NODES)

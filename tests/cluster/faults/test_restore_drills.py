@@ -91,6 +91,7 @@ def test_a_drill_from_the_live_target_leaves_it_to_production(
             return {each["paths"][0] for each in snapshots if each["paths"][0].endswith(".for-target")}
 
         production.start_masters()
+        lab["m2"].run([ORCHESTR8, "kubeconfig", "-o", "/root/.kube/config"])
         spare, keys = lab["spare"], [f"{name}={value}" for name, value in s3.credentials.items()]
         production.cli("create", "secret", "generic", "s3", "-n", "kube-system", *(f"--from-literal={k}" for k in keys))
         production.cli("backup", "target", "set", s3.address, "--secret=s3", timeout_seconds=180)

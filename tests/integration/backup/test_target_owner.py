@@ -28,7 +28,7 @@ from orchestr8.master.volume_rules.backup_target import (
     target_writes,
 )
 from orchestr8.rpc.methods import RpcStream
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.store.command import Txn
 from orchestr8.store.state import State
 from orchestr8.util.clock import Clock
@@ -47,7 +47,7 @@ class Copy:
     def __init__(self, directory, nursery, state=None, epoch=0):
         self.directory, self.nursery, self.address = directory, nursery, f"file://{directory}/target"
         self.store, self.names = master.LocalStore(state), NameGenerator(random.Random(epoch))
-        self.store.history = History(epoch, "copy" if epoch else "")
+        self.store.history = RaftHistory(epoch, "copy" if epoch else "")
         self.keeper = master.keeper(directory / str(epoch), self.store)
         self.owner = TargetOwner(self.keeper, self.names)
         nursery.start_soon(self.keeper.key_sync.run)

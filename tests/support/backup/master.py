@@ -19,7 +19,7 @@ from orchestr8.config import BackupSection, NetworkSection
 from orchestr8.errors import Orchestr8Error, Unavailable, from_code
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.store.command import Result, StageChunk, SwapState, Txn, encode_batch
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
@@ -55,7 +55,7 @@ class LocalStore:
         self.state = state or with_kube_system()
         self.leads = True
         self.quorum = True
-        self.history = History()
+        self.history = RaftHistory()
         self.refuse: Callable[[Txn | StageChunk | SwapState], Orchestr8Error | None] = lambda command: None
         self.write_pauses = Pause()
         self._members = {name: f"{name}:7443" for name in members}

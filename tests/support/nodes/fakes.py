@@ -16,7 +16,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.errors import Unavailable
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.rpc.connection import RpcConnection, connect
-from orchestr8.rpc.methods.nodes import History
+from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.rpc.network import StreamHandler
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
@@ -188,7 +188,7 @@ class Masters:
             self.store,
             me=name,
             members=self.members,
-            history=History,
+            history=RaftHistory,
             dial=lambda address: connect(host, address),
             clock=Clock(EPOCH_SECONDS),
             names=NameGenerator(rng),

@@ -16,7 +16,7 @@ import trio
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import connect
-from orchestr8.rpc.methods.nodes import NODE_HISTORY, History
+from orchestr8.rpc.methods.nodes import NODE_HISTORY, RaftHistory
 from orchestr8.rpc.network import Network
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.host.base import Host
@@ -28,7 +28,7 @@ _PATIENCE_SECONDS = 300.0  # covers the reboot of a master
 
 
 class _Record(msgspec.Struct, frozen=True):
-    history: History | None = None
+    history: RaftHistory | None = None
     outlasted_epoch: int = 0  # the latest epoch that is known to have run at the same time as ``history``
 
 
@@ -36,7 +36,7 @@ class FollowedHistory:
     """``current`` is None until a master has sent this worker its assignments."""
 
     def __init__(self, host: Host, network: Network) -> None:
-        self.current: History | None = None
+        self.current: RaftHistory | None = None
         self._host = host
         self._network = network
         self._record = _Record()
@@ -56,7 +56,7 @@ class FollowedHistory:
             except VolumeFailed as error:
                 get_logger().error("failed to save the masters' history", why=error.message)
 
-    def follow(self, history: History | None) -> None:
+    def follow(self, history: RaftHistory | None) -> None:
         """Record that a master with a quorum has sent assignments. Older masters state no history."""
         self._lost_since = None
         if history is not None and history != self._record.history:
@@ -89,9 +89,9 @@ class FollowedHistory:
             self.current, self._lost_since = offered, None
         return self.current == offered
 
-    async def _ask(self, addresses: Iterable[str]) -> dict[str, History]:
+    async def _ask(self, addresses: Iterable[str]) -> dict[str, RaftHistory]:
         """Return the history of each master that has a quorum, or enough of them to show that ours has one."""
-        histories: dict[str, History] = {}
+        histories: dict[str, RaftHistory] = {}
 
         async def ask(address: str) -> None:
             with contextlib.suppress(Orchestr8Error):

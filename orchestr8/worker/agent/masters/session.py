@@ -176,7 +176,7 @@ class Session:
             self._on_heartbeat(None)
         return reasons[0] if reasons else "closed"
 
-    async def _register(self, connection: RpcConnection) -> node_rpc.History | None:
+    async def _register(self, connection: RpcConnection) -> node_rpc.RaftHistory | None:
         params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip, self._history.current)
         response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
@@ -295,7 +295,7 @@ class Session:
                 await self._context.outbox.send(connection)
             self._context.outbox.resend_all()
 
-    async def _receive_assignments(self, connection: RpcConnection, history: node_rpc.History | None) -> None:
+    async def _receive_assignments(self, connection: RpcConnection, history: node_rpc.RaftHistory | None) -> None:
         params = node_rpc.AssignmentsParams(self._context.assignments().revision, reads_packs=True)
         self._link.assignments_are_current(False)
         async with node_rpc.NODE_ASSIGNMENTS.open(connection.stream, params) as stream:
