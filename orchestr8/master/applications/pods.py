@@ -14,7 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
-from orchestr8.api.images.names import normalize
+from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet
@@ -77,7 +77,11 @@ def newest_pods(view: View, workload: Workload) -> list[Pod]:
 
 
 def find_loaded_image(view: View, name: str) -> LoadedImage | None:
-    return next((each for each in view.list(LoadedImage) if normalize(name) in each.spec.normalized_names), None)
+    try:
+        exact = complete(name)
+    except InvalidImageName:
+        return None
+    return next((each for each in view.list(LoadedImage) if exact in each.spec.normalized_names), None)
 
 
 def loaded_on(image: LoadedImage) -> set[str]:
