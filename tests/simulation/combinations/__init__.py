@@ -45,4 +45,4 @@ and Service rules that its worker has written. The search has no replicated volu
 quotas, and its masters are not rebooted.
 """
 
-from tests.simulation.combinations import holds, image_volumes, rewinds  # noqa: F401 - they register their actions
+from tests.simulation.combinations import bind_mounts, holds, image_volumes, rewinds  # noqa: F401 - they add actions
