@@ -151,7 +151,12 @@ class Storage:
         service, target = self._project.services[owner], mount["target"]
         deploy = service.get("deploy", {})
         if deploy.get("mode") == "global" or deploy.get("replicas", service.get("scale", 1)) > 1:
-            self._notes.warn("volumes", f"each pod gets its own {target}, which is deleted with the pod")
+            remedy = "a bind mount" if deploy.get("mode") == "global" else "a named volume"
+            self._notes.refuse(
+                "volumes",
+                f"{target} is an anonymous volume or a VOLUME of the image, whose files would be deleted with each of "
+                f"the service's pods: mount {remedy} there, or a tmpfs if they may be lost",
+            )
             return {"emptyDir": {}}
         claim = mount.get(CLAIM_NAME) or object_name(owner, target)
         self._claim(f"services.{owner}.volumes {target}", claim, labels(self._project.name, owner))

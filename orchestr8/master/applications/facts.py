@@ -15,13 +15,13 @@ from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Doc
 from orchestr8.applications.variables import sources_to_read, unapplied_values
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.object_client import RequestRejected
-from orchestr8.master.applications.inspection import InspectingNodes, Inspection, InspectionPlace, inspect_images
+from orchestr8.master.applications.inspection import Inspection, InspectionPlace, inspect_images
 from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 
-_CANNOT_INSPECT = "this needs an upgraded node that is up, and permission and quota to create a pod"
+_CANNOT_INSPECT = "this needs a worker that is ready, and permission and quota to create one more pod"
 _PLAIN_HTTP = ("HTTP response to HTTPS", "does not look like a TLS handshake")
 
 
@@ -68,15 +68,11 @@ async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Do
             session.warn(*(f"using a node's copy of {app.image}, which may be old: {each}" for each in errors))
             return images.image_facts(result, policy)
         if result is None or not result.has_started:
-            # Waiting does not help in a cluster without workers, or under a quota that the old pod fills. The next
-            # release then carries any files over.
-            nodes = InspectingNodes.of(session.view)
-            is_temporary = result is not None or (bool(nodes.down) and not (nodes.capable or nodes.older))
-            if is_temporary and not (live is not None and images.has_image(live, app.image)):
+            if live is None or not images.has_image(live, app.image):
                 cause = f": {result.message}" if result else ""
                 message = f"nothing was deployed, because {app.image} cannot be inspected for a VOLUME{cause}"
                 raise OperationFailed(message, _CANNOT_INSPECT, reason)
-            session.warn(f"cannot read the digest, VOLUME paths and HEALTHCHECK of {app.image}: {_CANNOT_INSPECT}")
+            session.warn(f"cannot check whether {app.image} has changed: {_CANNOT_INSPECT}")
             return None
         errors.append(result.message)
     hint = "check the image's name, the pull secrets, and spec.registries in `orchestr8 edit clustersettings cluster`"

@@ -16,6 +16,7 @@ from orchestr8.errors import Forbidden, NotFound
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
+from tests.support.cli.known_images import record_images
 
 ROUTE = "/orchestr8/v1/app-releases"
 
@@ -26,6 +27,7 @@ def admin() -> Iterator[Cli]:
         master.api("member")
         cli = Cli(None, master.directory / "admin", master.directory)
         until("operations are served", lambda: cli("get operations").exit_code, holds=lambda code: code == 0)
+        record_images(cli, "web:1")
         yield cli
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.support.cli.fixtures import Cli
+from tests.support.cli.known_images import record_images
 from tests.support.cli.released import VERSION, released_program
 from tests.support.ports import free_port
 
@@ -79,5 +80,6 @@ def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path:
         assert f"the leader, m1, still runs version {VERSION}" in text
 
         old.wait_for(re.findall(r"orchestr8 (master .*? m2)", text)[0])
+        record_images(new.cli, "web:1")
         result = old.cli(DEPLOY)  # no pod can start, because there are no nodes
         assert result.exit_code == TIMED_OUT and "deployment.apps/web created" in result.output, result.output

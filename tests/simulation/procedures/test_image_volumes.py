@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from orchestr8.api.application import API_VERSION
@@ -140,10 +141,12 @@ async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(t
         assert list(mounts(cluster, "web")) == ["/data"]
 
 
-async def test_a_new_image_that_cannot_be_inspected_is_refused(tmp_path, autojump_clock):
+@pytest.mark.parametrize("obstacle", ["cordon w1 w2", "create quota small --hard pods=1"])
+async def test_a_new_image_that_cannot_be_inspected_is_refused(tmp_path, autojump_clock, obstacle):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.run(first := deploy(cluster, "v1"))
-        await cluster.run("cordon w1 w2")
+        await cluster.run(obstacle)
+        await trio.sleep(5)  # the quota counts its pods
         assert "cannot be inspected for a VOLUME" in await cluster.fail(deploy(cluster, "v2", volumes=("/data",)))
         await cluster.run(first)
         assert served(cluster) == ["v1"]

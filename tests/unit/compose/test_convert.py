@@ -130,6 +130,12 @@ def test_every_mount_type_is_converted(everything) -> None:
     assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
 
 
+@pytest.mark.parametrize(("deploy", "remedy"), [("replicas: 2", "a named volume"), ("mode: global", "a bind mount")])
+def test_anonymous_volume_of_several_pods_is_refused(directory, deploy, remedy) -> None:
+    with pytest.raises(ManifestError, match=f"/uploads is an anonymous volume.*mount {remedy} there"):
+        of(f"volumes: [/uploads], deploy: {{{deploy}}}")
+
+
 def test_volume_is_filled_from_the_image_unless_nocopy_is_set(directory) -> None:
     template = find(of("volumes: ['data:/a:nocopy', /b]", "volumes: {data: }"), "Deployment", "web")["spec"]["template"]
     names = {each["mountPath"]: each["name"] for each in template["spec"]["containers"][0]["volumeMounts"]}

@@ -14,6 +14,7 @@ from orchestr8.cli.cluster import Cluster
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
+from tests.support.cli.known_images import record_images
 
 NO_WAIT = "--timeout 0s"  # no pod can start, so a command that gets as far as waiting exits with TIMED_OUT
 TIMED_OUT = 7
@@ -26,6 +27,7 @@ def admin() -> Iterator[Cli]:
         cli = Cli(None, master.directory / "admin", master.directory)
         until("the settings exist", lambda: cli("get clustersettings cluster").exit_code, holds=lambda code: code == 0)
         until("the API has its Service", lambda: cli("get service kubernetes").exit_code, holds=lambda code: code == 0)
+        record_images(cli, *(f"{each}:latest" for each in ("api", "late", "web")), "web:1", "web:2")
         yield cli
 
 

@@ -13,6 +13,7 @@ import pytest
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
+from tests.support.cli.known_images import record_images
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +22,7 @@ def cli() -> Iterator[Cli]:
         cli = Cli(None, master.directory / "admin", master.directory)
         until("the API has its Service", lambda: cli("get service kubernetes").exit_code, holds=lambda code: code == 0)
         cli.ok("create secret generic app --from-literal KEPT=1 --from-literal OLD=1")
+        record_images(cli, *(f"{each}:latest" for each in ("idle", "notes", "removed", "web")))
         yield cli
 
 

@@ -11,6 +11,7 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
+from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, POD_LOG, RELEASE, ROLLBACK, WARNING
@@ -20,7 +21,7 @@ from orchestr8.api.workloads.revision_list import rollback_patch
 from orchestr8.applications.followers import FOLLOWS, derived_template
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.master.apiserver.admission import running_operations
-from orchestr8.master.applications import route
+from orchestr8.master.applications import facts, route
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.network.request_holds import expects_pod
 from orchestr8.master.explain.applications import explain_application
@@ -140,7 +141,11 @@ async def world(nursery, monkeypatch):
     async def print_log(session, source, title, tail_lines):
         session.run.print(NOTE, title)
 
+    async def inspect_images(session, requests):
+        return dict.fromkeys(requests, ImageReport())
+
     monkeypatch.setattr(ReleaseSession, "print_log", print_log)
+    monkeypatch.setattr(facts, "inspect_images", inspect_images)
     world = ReleasedShop(nursery)
     await world.start(API_CONTROLLERS)
     world.elect()
