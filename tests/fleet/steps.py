@@ -206,7 +206,7 @@ def _back_up(fleet: Fleet) -> dict[tuple[Application, Kind], float]:
 def _show_target_on_leader(fleet: Fleet) -> dict:
     """Only the leader knows whether the target has the current state. A master's own kubeconfig tries it first."""
     leader, file = fleet.cluster.lab[fleet.cluster.leader()], "/root/own.kubeconfig"
-    leader.run([ORCHESTR8, "kubeconfig", "-o", file])
+    leader.run([ORCHESTR8, "kubeconfig", "--force", "-o", file])
     return json.loads(leader.run([ORCHESTR8, "backup", "target", "show", "--kubeconfig", file, "-o", "json"]).stdout)
 
 
