@@ -24,7 +24,7 @@ from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
 from orchestr8.util.wakeup import cancel_after_running
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
-from orchestr8.worker.agent.host.volumes.freezer import is_paused
+from orchestr8.worker.agent.host.volumes.freezer import until_paused
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
 from orchestr8.worker.runtime.base import ExecSession, ExecSpec, Runtime, RuntimeUnavailable
@@ -99,9 +99,10 @@ class ContainerProbes:
 
     async def _probe(self, scope: trio.CancelScope, container: Container, state: ProbeState) -> None:
         async def attempt(probe: Probe) -> None:
-            if is_paused(state.container_id):
+            with until_paused(state.container_id) as pause:
+                await self._run(probe, container, state.container_id)
+            if pause.cancelled_caught:
                 raise _ProbeSkipped("the container is paused")
-            await self._run(probe, container, state.container_id)
 
         with scope:
             await run_probes(

@@ -10,7 +10,7 @@ import contextlib
 import math
 import re
 import subprocess
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 
 import trio
@@ -34,6 +34,7 @@ timeout --foreground --signal=KILL "$seconds" cat >/dev/null
 for file; do echo "$thawed" >"$file"; done
 """
 _paused: set[str] = set()  # container IDs; a node runs one backup at a time
+_interruptible: dict[trio.CancelScope, str] = {}
 
 
 def find_writers(directory: str) -> list[Path]:
@@ -57,6 +58,7 @@ async def paused(files: list[Path], volumes_root: Path, seconds: int = PAUSE_SEC
     await trio.to_thread.run_sync(lambda: replace_file(volumes_root / _RECORD, record, is_durable=False))
     command = ["/bin/sh", "-c", _SCRIPT, "sh", str(seconds), *_states(), *map(str, files)]
     _paused.update(match[1] for file in files if (match := _CONTAINER.match(file.parent.name)))
+    _interrupt()
     try:
         async with open_program(command, seconds=math.inf, kill_group=True, stdin=subprocess.PIPE) as shell:
             await shell.receive()
@@ -69,8 +71,22 @@ async def paused(files: list[Path], volumes_root: Path, seconds: int = PAUSE_SEC
         _paused.clear()
 
 
-def is_paused(container_id: str) -> bool:
-    return container_id in _paused
+@contextlib.contextmanager
+def until_paused(container_id: str) -> Iterator[trio.CancelScope]:
+    """Cancel the block if the container is paused, or as soon as it is."""
+    with trio.CancelScope() as scope:
+        _interruptible[scope] = container_id
+        try:
+            _interrupt()
+            yield scope
+        finally:
+            del _interruptible[scope]
+
+
+def _interrupt() -> None:
+    for scope, container_id in _interruptible.items() if _paused else ():
+        if container_id in _paused:
+            scope.cancel()
 
 
 def thaw_recorded(volumes_root: Path) -> None:

@@ -23,6 +23,7 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.linux import LinuxHost
+from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.node.kubelet_api import series
 from orchestr8.worker.agent.pods.observed import ProbeState
@@ -246,4 +247,27 @@ async def test_container_that_a_backup_has_paused_is_not_probed(autojump_clock: 
         paused.clear()
         await trio.sleep(30)
         assert states[-1].unhealthy
+        probes.follow({}, PodStatus(), nursery)
+
+
+async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path) -> None:
+    started, ended = trio.Event(), trio.Event()
+
+    async def run(probe: Probe, container: Container, container_id: str) -> None:
+        started.set()
+        try:
+            await trio.sleep_forever()
+        finally:
+            ended.set()
+
+    (group := tmp_path / f"libpod-{(container_id := 'a' * 64)}").mkdir()
+    probed = container(liveness_probe=Probe(failure_threshold=1, timeout_seconds=3600, period_seconds=3600))
+    probes = ContainerProbes(run, lambda *_: None, lambda *_: None)
+    async with trio.open_nursery() as nursery:
+        probes.follow({container_id: probed}, PodStatus(), nursery)
+        await started.wait()
+        async with freezer.paused([group / "freezer"], tmp_path):
+            with trio.fail_after(60):
+                await ended.wait()
+        assert not probes.totals[probed.name]["Liveness"].results
         probes.follow({}, PodStatus(), nursery)
