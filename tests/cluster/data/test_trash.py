@@ -164,15 +164,21 @@ def test_new_namespace_gets_the_data_of_its_predecessor_only_from_an_administrat
         assert read_marker(second) == ["first-team"]
 
 
-def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:
+@pytest.mark.usefixtures("s3")
+def test_disk_pressure_purges_a_copy_with_an_event_and_keeps_the_only_one(cluster: Cluster, space: Space) -> None:
     # A node evicts one entry per measurement, oldest first, so the entries of earlier tests would delay this one.
     cluster.cli("volume", "purge", "--all", "--yes")
-    space.create(claim("data"), user("db", "data", COUNTS_STARTS))
-    starts_when(cluster, space, 1)
-    ended(space, "db")
-    space.delete(CLAIM, "data")
-    gone(space, CLAIM, "data")
-    until("the data is in the trash", lambda: trashed(cluster, space), holds=bool)
+    for name in ("only", "data"):
+        document = claim(name)
+        document["metadata"]["annotations"] = {"orchestr8.io/backup": "false"}  # no scheduled backup interferes
+        space.create(document, user("db", name, COUNTS_STARTS))
+        starts_when(cluster, space, 1)
+        ended(space, "db")
+        if name == "data":
+            cluster.cli("volume", "backup", name, "-n", space.name)
+        space.delete(CLAIM, name)
+        gone(space, CLAIM, name)
+    until("the data is in the trash", lambda: trashed(cluster, space), holds=lambda entries: len(entries) == 2)
 
     nodes = {"evictionHard": {"nodefs.available": "1Ei"}, "evictionPressureTransitionPeriod": "1s"}
     settings = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
@@ -185,5 +191,5 @@ def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: 
         )
     finally:
         cluster.api.request("DELETE", f"{SETTINGS}/cluster")
-    assert trashed(cluster, space) == []
+    assert [each["entry"]["origin"]["claim"] for each in trashed(cluster, space)] == ["only"]
     cluster.wait_nodes()

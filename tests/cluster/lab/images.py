@@ -110,12 +110,19 @@ def build(
 
 
 def stack(
-    name: str, tag: str, base: Image, more: Sequence[Mapping[str, tuple[bytes, int]]], *, cmd: Sequence[str] = ()
+    name: str,
+    tag: str,
+    base: Image,
+    more: Sequence[Mapping[str, tuple[bytes, int]]],
+    *,
+    cmd: Sequence[str] = (),
+    keeps_volumes: bool = True,
 ) -> Image:
     """Return ``base`` with one additional layer for each set of files in ``more``, and optionally another command."""
     manifest = json.loads(base.manifest)
     config = json.loads(base.blobs[manifest["config"]["digest"]])
     config["config"] |= {"Cmd": list(cmd)} if cmd else {}
+    config["config"] |= {} if keeps_volumes else {"Volumes": {}}
     blobs = {layer["digest"]: base.blobs[layer["digest"]] for layer in manifest["layers"]}
     for files in more:
         layer_tar = _tar(files, {})

@@ -96,7 +96,7 @@ def build_shop_image(database: images.Image) -> images.Image:
         compiler = ["gcc", "-Os", "-s", "-Wall", "-Werror", "-I/usr/include/postgresql"]
         subprocess.run([*compiler, "-o", program, source, "-lpq"], check=True)
         layer = {"bin/shop": (program.read_bytes(), 0o755)}
-    return images.stack("shop", "1", database, [layer], cmd=["shop"])
+    return images.stack("shop", "1", database, [layer], cmd=["shop"], keeps_volumes=False)
 
 
 def _push_images() -> None:
