@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -31,6 +31,15 @@ def claims_of(pod: Pod) -> tuple[ClaimUse, ...]:
 
 def uses_claim(pod: Pod, claim_name: str) -> bool:
     return any(use.claim == claim_name for use in claims_of(pod))
+
+
+def claims_tied_to(claim_name: str, pods: Iterable[Pod]) -> set[str]:
+    """Return the claim, and all claims that pods need on the same node as it, also by way of other claims."""
+    groups = [{use.claim for use in claims_of(pod) if not use.own} for pod in pods if not pod.has_finished]
+    tied = {claim_name}
+    while added := {name for group in groups if group & tied for name in group} - tied:
+        tied |= added
+    return tied
 
 
 def is_mount_pod(pod: Pod) -> bool:

@@ -190,9 +190,10 @@ def move(
 ) -> None:
     """Move a claim's data to another node or storage class.
 
-    The claim's pods must not run during the move. If anything fails before the copy is complete, nothing changes. The
-    old copy stays in the trash with its snapshots: VolumeSnapshots remain usable, but `rollback --with-data` cannot
-    return to a time before the move. With --class disk, the directory of a bind mount becomes a volume with snapshots.
+    The claim's pods must not run during the move. Their other claims follow it to another node. If anything fails
+    before the copy is complete, nothing changes. The old copy stays in the trash with its snapshots: VolumeSnapshots
+    remain usable, but `rollback --with-data` cannot return to a time before the move. With --class disk, the directory
+    of a bind mount becomes a volume with snapshots.
 
     Every move creates the current layout. With only --convert, the data stays on its node, which needs space for a
     second copy.
@@ -209,7 +210,9 @@ def move(
         in_class = f" in class {storage_class}" if storage_class else ""
         done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
         echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
-        if left := result.get("leftDirectory"):
+        if companions := result.get("companions"):
+            echo(f"note: that includes {', '.join(companions)}, which the pods need on the same node", err=True)
+        for left in result.get("leftDirectories", ()):
             echo(f"note: {left} keeps the old files, which the pods no longer use", err=True)
         if storage_class:
             note_new_class(storage_class)

@@ -14,6 +14,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, MOVE, NEEDS, NODE, STOPS, Edit, Operation, Use
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_tied_to
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
@@ -51,9 +52,12 @@ def declare_backup(view: View, operation: Operation) -> Iterator[Use]:
 def declare_replacement(view: View, operation: Operation) -> Iterator[Use]:
     """Declare a restore or move."""
     scope, state = _Scope(view, operation), operation.status.state
-    yield from scope.replaced_claims([operation.spec.target])
+    claims = [operation.spec.target]
+    if operation.spec.type == MOVE and operation.spec.parameters.get("node"):
+        claims = sorted(claims_tied_to(operation.spec.target, view.list(Pod, operation.namespace)))
+    yield from scope.replaced_claims(claims)
     if operation.spec.type == MOVE:  # only a serving pod is checked before it stops
-        users = scope.users_of([operation.spec.target])
+        users = scope.users_of(claims)
         yield from (Use(each.kind, each.metadata.name, CHANGES, must_be_ready=True) for each in users)
     if node := (state if isinstance(state, dict) else operation.spec.parameters).get("node"):
         yield Use(NODE, str(node), NEEDS, ("cordon",))

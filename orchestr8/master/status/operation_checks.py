@@ -29,7 +29,7 @@ from orchestr8.api.operation import (
     SiteOutage,
 )
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import claims_of, uses_claim
+from orchestr8.api.pods.volume_claims import claims_of, claims_tied_to, uses_claim
 from orchestr8.applications.site_check import ProxyResult, is_answer, is_server_error
 from orchestr8.master.access.lost_requesters import is_cancelled
 from orchestr8.master.access.operation_requests import operations_in
@@ -134,9 +134,11 @@ def _check_keeps_repair(view: View, operation: Operation) -> None:
         return
     for each in operations_in(view, namespace):
         for outage in (outage for outage in each.status.outages if outage.remedy.startswith("orchestr8 rollback ")):
-            if any(bound.claim.metadata.name == _claim_of(spec) for bound in snapshot_claims(view, namespace)[0]):
+            pods = view.list(Pod, namespace) if spec.parameters.get("node") else ()
+            moved = claims_tied_to(_claim_of(spec), pods)
+            for claim in sorted(moved & {bound.claim.metadata.name for bound in snapshot_claims(view, namespace)[0]}):
                 raise OperationFailed(
-                    f"nothing was changed, because the site {outage.host} is down, and claim {_claim_of(spec)} would "
+                    f"nothing was changed, because the site {outage.host} is down, and claim {claim} would "
                     f"lose the restore point that repairs it. To give that up: orchestr8 delete operation {each.name} "
                     f"-n {namespace}",
                     outage.remedy,

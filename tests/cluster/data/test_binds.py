@@ -7,6 +7,7 @@ import json
 import re
 import shlex
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
@@ -29,7 +30,7 @@ def forge() -> str:
     main = postgres.database("db", "")["spec"]["template"]["spec"]["containers"][0]
     database = {"image": main["image"], "command": main["command"], "user": "65534:65534", "restart": "always"}
     # The check would fail at once while the server is paused for a backup.
-    check = {"test": ["CMD", "pg_isready"], "interval": "1s", "retries": 1, "timeout": "20s"}
+    check = {"test": ["CMD", "pg_isready", "-t", "15"], "interval": "1s", "retries": 1, "timeout": "20s"}
     services = {
         "db": database | {"volumes": ["./postgres:/data"], "healthcheck": check, "stop_grace_period": "2s"},
         "app": IDLE | {"volumes": ["./data:/data", f"{FILES}:/files", "/etc/localtime:/etc/localtime:ro"]},
@@ -49,9 +50,12 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
         until(f"{service} runs", lambda: cli(ready, check=False), holds=bool, seconds=180, step=1)
         return cli(f"exec deploy/{service} -- sh -c {shlex.quote(script)}").strip()
 
+    def on_node(*arguments: str) -> CompletedProcess[str]:
+        command = [str(ORCHESTR8), *arguments, "-n", space.name]
+        return old.run(command, env={"KUBECONFIG": str(cluster.kubeconfig)}, timeout_seconds=400)
+
     def deploy_on_node(directory: str) -> None:
-        command = [str(ORCHESTR8), "deploy", directory, "--name", "forge", "-n", space.name]
-        old.run(command, env={"KUBECONFIG": str(cluster.kubeconfig)}, timeout_seconds=400)
+        on_node("deploy", directory, "--name", "forge")
 
     def pods(prefix: str = "") -> set[str]:
         return {each["metadata"]["uid"] for each in space.objects("Pod") if each["metadata"]["name"].startswith(prefix)}
@@ -143,6 +147,10 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
     assert rows() == restored and postgres.query(cluster, space, "db", "select to_regclass('converted')") == "converted"
     assert "hostPath" not in json.dumps(space.get("Deployment", "db")["spec"])
     assert pods("wiki") == wiki_pods and inside("wiki", "cat /data/page") == "page"
+
+    assert f"that includes {UPLOADS}" in on_node("volume", "move", NEW, "--to", new.name, "--stop-pods").stderr
+    assert inside("app", "cat /files/b /data/public/logo").split() == ["extra", "logo"]
+    assert new.run(["cat", f"{FILES}/avatars/jo"]).stdout == "face\n"
 
     volume = volume_of(space, UPLOADS)["metadata"]["name"]
     cli("delete deploy,pvc --all")

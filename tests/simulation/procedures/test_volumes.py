@@ -5,6 +5,7 @@ tests/simulation/operations/test_kills.py has more types and victims, but neithe
 
 from __future__ import annotations
 
+import json
 from contextlib import asynccontextmanager
 
 import pytest
@@ -83,6 +84,38 @@ async def test_move(shop, autojump_clock):
                 await cluster.run(f"volume move {CLAIM} --to {target} --stop-pods")
             assert await writes_again(cluster) == cluster.storage.writes
             assert [each.spec.node_name for each in cluster.pods()] == [target]
+
+
+async def test_move_takes_along_the_other_claims_of_its_pods(shop, tmp_path, autojump_clock):
+    claims = ("wiki-pages-dir", "wiki-srv-wiki-dir", "wiki-index-dir")
+
+    def service(*sources):
+        script = "; ".join(f"echo {each} >> /{number}/log" for number, each in enumerate(sources))
+        volumes = [f"{each}:/{number}" for number, each in enumerate(sources)]
+        return {
+            "image": cluster.push("registry.test/wiki:1"),
+            "command": f"sh -c '{script}; sleep 99999'",
+            "volumes": volumes,
+        }
+
+    def nodes():
+        return {storage.node_of(cluster.storage.volume(each)) for each in claims}
+
+    async with shop() as cluster:
+        (directory := tmp_path / "wiki").mkdir()
+        services = {"wiki": service("./pages", "/srv/wiki"), "search": service("/srv/wiki", "./index")}
+        (directory / "compose.yaml").write_text(json.dumps({"services": services}))
+        await cluster.run(f"deploy {directory} -n default")
+        neighbour = storage.node_of(cluster.storage.volume(CLAIM))
+        for step in cluster.every_step():
+            before, (target,) = [cluster.storage.lines(each) for each in claims], cluster.world.workers.keys() - nodes()
+            async with cluster.killing_leader_at(step):
+                await cluster.run(f"volume move {claims[0]} --to {target} --stop-pods")
+            assert nodes() == {target} == {each.spec.node_name for each in cluster.pods("wiki")}
+            assert all(
+                old and cluster.storage.lines(each)[: len(old)] == old for each, old in zip(claims, before, strict=True)
+            )
+        assert storage.node_of(cluster.storage.volume(CLAIM)) == neighbour
 
 
 async def test_rollback_with_data(shop, autojump_clock):

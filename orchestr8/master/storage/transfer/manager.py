@@ -9,10 +9,11 @@ A stored operation commits just before the switch, and records its result in tha
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
+from functools import partial, reduce
 from http import HTTPStatus
+from operator import add
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgspec
@@ -39,7 +40,7 @@ from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exp
 from orchestr8.master.storage.access.streams import call_node, read_usage, receive_after_progress, receive_response
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.transfer import placement
-from orchestr8.master.storage.transfer.placement import Destination
+from orchestr8.master.storage.transfer.placement import Destination, Replacement
 from orchestr8.master.storage.transfer.sizing import sized_for_move
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.rpc.methods import StreamOpener
@@ -50,7 +51,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 T = TypeVar("T")
-_RestartCheck = Callable[[PersistentVolume, Destination], Awaitable[None]]
+_RestartCheck = Callable[[Sequence[Replacement]], Awaitable[None]]
 ReadChunk = Callable[[], Awaitable[bytes | None]]
 
 
@@ -163,22 +164,32 @@ class VolumeDataManager:
 
         return await self._replace(volume, to, "restore", fill, progress, stop_pods=stop_pods)
 
-    async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> WriteResult:
-        """Move the data to another node or class."""
+    async def move(
+        self,
+        bound: BoundClaim,
+        to: Destination,
+        progress: Progress,
+        *,
+        stop_pods: bool,
+        companions: Sequence[tuple[BoundClaim, Destination]] = (),
+    ) -> WriteResult:
+        """Move the data to another node or class. Either all ``companions`` move with it, or nothing moves."""
         if not self._is_committed:
             to = await sized_for_move(self._store.view(), self._sessions, bound, to)
 
         async def fill(free_volume: _FreeVolume) -> WriteResult:
             await free_volume(to_switch=False)  # before reading, or the copy would miss the last writes
-            placement.check_has_newest_data(self._store.view(), bound)
-            progress.step("copying the data")
-            notes: list[ArchiveNotes] = []
-            async with self.read(bound, notes.append) as read_chunk:
-                written = await self._write(bound.volume, to, read_chunk, progress, free_volume)
-            return WriteResult(bytes=written.bytes, left_out=sum((each.left_out for each in notes), written.left_out))
+            notes, written = list[ArchiveNotes](), list[WriteResult]()
+            for each, there in ((bound, to), *companions):
+                placement.check_has_newest_data(self._store.view(), each)
+                progress.step("copying the data")
+                async with self.read(each, notes.append) as read_chunk:
+                    written.append(await self._write(each.volume, there, read_chunk, progress, free_volume))
+            left_out = reduce(add, [each.left_out for each in written] + [each.left_out for each in notes])
+            return WriteResult(bytes=sum(each.bytes for each in written), left_out=left_out)
 
-        operation = f"move-to-{to.node.metadata.name}"
-        return await self._replace(bound.volume, to, operation, fill, progress, stop_pods=stop_pods)
+        operation, others = f"move-to-{to.node.metadata.name}", [(each.volume, there) for each, there in companions]
+        return await self._replace(bound.volume, to, operation, fill, progress, stop_pods=stop_pods, others=others)
 
     async def restore_backup(
         self,
@@ -248,40 +259,42 @@ class VolumeDataManager:
         progress: Progress,
         *,
         stop_pods: bool | None,
+        others: Sequence[Replacement] = (),
     ) -> T:
         """Lock the volume, let ``fill`` replace its data on the destination node, and record the result.
 
         ``fill`` must call its argument before the node switches to the new data. If ``stop_pods`` is None, pods are
-        ignored.
+        ignored. ``fill`` also copies ``others``, which only a stored operation may have.
         """
 
-        journal = self._journal
+        journal, replacements = self._journal, [(volume, to), *others]
+        volumes = [each for each, _ in replacements]
 
         async def check_pods() -> None:
             if stop_pods:
-                lock_steps.check_replaceable(self._store.view(), (volume,))
+                lock_steps.check_replaceable(self._store.view(), volumes)
                 if self._check_restart is not None:
-                    await self._check_restart(volume, to)
+                    await self._check_restart(replacements)
             elif stop_pods is not None:
                 alternative = "" if operation == "restore" else ", or add --stop-pods"
-                lock_steps.check_unused(self._store.view(), (volume,), alternative)
+                lock_steps.check_unused(self._store.view(), volumes, alternative)
 
         async def work(mark: str) -> T:
             async def free_volume(*, to_switch: bool = True) -> None:
                 await check_pods()  # the cluster may have changed while the data was copied
                 progress.step("stopping the pods")
-                await self._locks.stop_pods((volume,), mark)
+                await self._locks.stop_pods(volumes, mark)
                 if to_switch and journal is not None:
                     class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
                     state = ReplacementState(to.node.metadata.name, to.layout, class_name, journal.source, to.old_copy)
-                    await journal.run.commit(state, lambda view: lock_steps.pin_step(view, (volume,), mark))
+                    await journal.run.commit(state, lambda view: lock_steps.pin_step(view, volumes, mark))
                 progress.step("switching to the new data")
 
             if not stop_pods:
                 await check_pods()  # a pod may have been scheduled before the lock was written
             if journal is not None:  # its undo discards the copy, which a retry may still need
                 result = await fill(free_volume)
-                switch = partial(placement.commit_step, volume=volume, mark=mark, to=to)
+                switch = partial(placement.commit_step, replacements=replacements, mark=mark)
                 await journal.run.write(switch, result=journal.result(result))
                 return result
             try:
@@ -298,7 +311,7 @@ class VolumeDataManager:
             return result
 
         await check_pods()
-        return await self._locks.held((volume,), operation, work, journal.run.operation if journal else None)
+        return await self._locks.held(volumes, operation, work, journal.run.operation if journal else None)
 
     async def _write(
         self,
@@ -325,7 +338,7 @@ class VolumeDataManager:
     async def _commit(self, volume: PersistentVolume, to: Destination, mark: str) -> None:
         """Record the new data in one transaction. If the outcome is unknown, read the state to find out."""
         try:
-            await self._locks.propose(lambda view: placement.commit_step(view, volume, mark, to))
+            await self._locks.propose(lambda view: placement.commit_step(view, [(volume, to)], mark))
         except (OutcomeUnknown, Unavailable):
             await self._store.read_barrier()
             current = lock_steps.current_volume(self._store.view(), volume)
@@ -336,9 +349,9 @@ class VolumeDataManager:
 def restart_check(deps: ApiDeps, requester: Identity) -> _RestartCheck:
     """Return the check that a volume's pods can run with its data at the destination, and where it is now."""
 
-    async def check(volume: PersistentVolume, to: Destination) -> None:
-        pods = lock_steps.pods_using(deps.store.view(), (volume,))
-        switch = partial(placement.commit_step, volume=volume, mark="", to=to)  # the simulation has no locks
+    async def check(replacements: Sequence[Replacement]) -> None:
+        pods = lock_steps.pods_using(deps.store.view(), (volume for volume, _ in replacements))
+        switch = partial(placement.commit_step, replacements=replacements, mark="")  # the simulation has no locks
         await deps.check_restart(deps, PlannedRestart(pods, requester, switch))
 
     return check
@@ -347,11 +360,14 @@ def restart_check(deps: ApiDeps, requester: Identity) -> _RestartCheck:
 async def undo_replacement(run: OperationRun) -> str:
     """Undo a restore or move that failed after it had committed."""
     view, state, error = run.deps.store.view(), run.state(ReplacementState), run.operation.status.error
-    volume, node = next(iter(lock_steps.locked_by(view, run.operation)), None), view.get(Node, "", state.node)
-    if volume is not None and node is not None and not placement.has_copy_on(view, volume, node):
-        await _discard_copy(view, run.deps.sessions, volume, Destination(node, state.layout))
+    volumes, node = lock_steps.locked_by(view, run.operation), view.get(Node, "", state.node)
+    if volumes and node is not None and not any(placement.has_copy_on(view, each, node) for each in volumes):
+        for each in volumes:
+            is_companion = each.spec.claim_ref is not None and each.spec.claim_ref.name != run.operation.spec.target
+            layout = layout_of(each) if is_companion else state.layout
+            await _discard_copy(view, run.deps.sessions, each, Destination(node, layout))
         return "The volume is unchanged"
-    if volume is not None and error is not None and error.code == HTTPStatus.BAD_REQUEST:  # the node has refused
+    if volumes and error is not None and error.code == HTTPStatus.BAD_REQUEST:  # the node has refused
         return ""
     return (
         f"Node {state.node} may already have switched to the new data, and then has the previous data in its trash: "

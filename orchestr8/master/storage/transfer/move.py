@@ -8,6 +8,7 @@ import msgspec
 
 from orchestr8.api.operation import MoveParameters
 from orchestr8.api.storage.host_directory import host_directory_of
+from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.operations.requested import OperationRun
@@ -30,16 +31,26 @@ async def perform_move(run: OperationRun) -> None:
         )
     bound = listing.find(view, run.operation.namespace, run.operation.spec.target)
     if run.is_committed:
-        to = run.state(ReplacementState).destination(view)
+        state = run.state(ReplacementState)
+        to, layouts = state.destination(view), msgspec.convert(state.source or {}, dict[str, VolumeLayout])
     else:
         to = placement.move_destination(view, bound, parameters.node, parameters.storage_class)
+        layouts = placement.companions(view, bound, to.node)
+    companions = [
+        (listing.find(view, run.operation.namespace, name), placement.Destination(to.node, layout))
+        for name, layout in layouts.items()
+    ]
 
     def result(written: WriteResult) -> dict[str, Any]:
         is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
         fields = {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
-        left = host_directory_of(bound.volume)
-        return fields | ({"leftDirectory": f"{left.path} on node {bound.node.metadata.name}"} if left else {})
+        left = [
+            f"{directory.path} on node {each.node.metadata.name}"
+            for each in (bound, *(each for each, _ in companions))
+            if (directory := host_directory_of(each.volume))
+        ]
+        return fields | {key: each for key, each in (("companions", [*layouts]), ("leftDirectories", left)) if each}
 
-    journal, check = ReplacementJournal(run, result), restart_check(deps, run.requester)
+    journal, check = ReplacementJournal(run, result, layouts), restart_check(deps, run.requester)
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal, check)
-    await manager.move(bound, to, run.progress, stop_pods=parameters.stop_pods)
+    await manager.move(bound, to, run.progress, stop_pods=parameters.stop_pods, companions=companions)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TypeVar
 
 import msgspec
@@ -10,6 +11,8 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.host_paths import overlap
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_tied_to
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -46,7 +49,7 @@ from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.health.availability import restore_node
-from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.listing import BoundClaim, find
 from orchestr8.master.storage.provisioning.new_volumes import placed_on
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules import space as volume_space
@@ -66,6 +69,9 @@ class Destination(msgspec.Struct, frozen=True):
     layout: VolumeLayout
     storage_class: StorageClass | None = None
     old_copy: str = ""
+
+
+Replacement = tuple[PersistentVolume, Destination]
 
 
 def destination(
@@ -163,6 +169,18 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     return to
 
 
+def companions(view: View, bound: BoundClaim, node: Node) -> dict[str, VolumeLayout]:
+    """Return the claims that must follow one to another node, or its pods could run nowhere. Raises BadRequest."""
+    namespace, name, found = bound.claim.metadata.namespace, bound.claim.metadata.name, {}
+    tied = set() if is_on(view, bound.volume, node) else claims_tied_to(name, view.list(Pod, namespace)) - {name}
+    for each in sorted(tied):
+        claim = view.get(PersistentVolumeClaim, namespace, each)
+        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim else None
+        if volume is not None and storage.is_locally_provisioned(volume) and not has_copy_on(view, volume, node):
+            found[each] = move_destination(view, find(view, namespace, each), node.metadata.name, "").layout
+    return found
+
+
 def check_has_newest_data(view: View, bound: BoundClaim) -> None:
     """Raise Conflict if another node may have newer data than the one in ``bound``, as it does after a failover."""
     volume, name = lock_steps.current_volume(view, bound.volume), bound.claim.metadata.name
@@ -239,11 +257,15 @@ def has_copy_on(view: View, volume: PersistentVolume, node: Node) -> bool:
     return is_on(view, volume, node) or (current is not None and volume_space.is_stored_on(current, node))
 
 
-def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination) -> TransactionStep:
-    """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
+def commit_step(view: View, replacements: Sequence[Replacement], mark: str) -> TransactionStep:
+    """Return the step that records the volumes' new data and releases their locks. Raises Conflict if one is lost."""
+    return lock_steps.put_step([each for volume, to in replacements for each in _committed(view, volume, mark, to)])
+
+
+def _committed(view: View, volume: PersistentVolume, mark: str, to: Destination) -> list[Object]:
     unlocked, node = lock_steps.unlocked_volume(view, volume, mark), to.node.metadata.name
     if to.layout.export is not None:
-        return lock_steps.put_step([unlocked, *restored_claims(view, unlocked)])
+        return [unlocked, *restored_claims(view, unlocked)]
     changed = placed(view, with_outdated_layout_nodes(unlocked, frozenset()), to)
     if will_be_replicated(unlocked, to.storage_class):
         changed = with_new_replication(changed, node, view.revision)
@@ -253,7 +275,7 @@ def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination
     objects = with_its_claim(view, changed, node, class_name)
     if to.layout.fs_type and not layout_of(unlocked).fs_type:
         objects = [growth.with_growth(each) if isinstance(each, PersistentVolumeClaim) else each for each in objects]
-    return lock_steps.put_step([_as_restored(each) for each in objects] if to.old_copy else objects)
+    return [_as_restored(each) for each in objects] if to.old_copy else objects
 
 
 def restored_claims(view: View, volume: PersistentVolume) -> list[Object]:

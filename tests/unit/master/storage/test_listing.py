@@ -70,7 +70,7 @@ def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
     write(made, lock_steps.hold_step(made.view, [bound.volume], "move-1", NOON))
-    write(made, placement.commit_step(made.view, bound.volume, "move-1", Destination(to, VolumeLayout())))
+    write(made, placement.commit_step(made.view, [(bound.volume, Destination(to, VolumeLayout()))], "move-1"))
     now = bound_claim(made)
     assert now.node.metadata.name == "w2" and busy(made) == ""
     assert (
@@ -86,7 +86,7 @@ def test_move_fails_if_its_hold_was_lost() -> None:
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
     with pytest.raises(Conflict, match="was lost before the operation finished"):
-        placement.commit_step(made.view, bound.volume, "move-1", Destination(to, VolumeLayout()))
+        placement.commit_step(made.view, [(bound.volume, Destination(to, VolumeLayout()))], "move-1")
 
 
 def test_claim_in_use_is_rejected() -> None:

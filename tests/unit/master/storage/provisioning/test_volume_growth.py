@@ -115,7 +115,7 @@ class Lab(World):
 
     def replace_data(self, to):
         self.commit(lock_steps.hold_step(self.view, (self.volume(),), "move-x", self.now.wall))
-        self.commit(placement.commit_step(self.view, self.volume(), "move-x", to))
+        self.commit(placement.commit_step(self.view, [(self.volume(), to)], "move-x"))
         self.add()
 
 
