@@ -31,12 +31,16 @@ _NODE_SECONDS = 120.0
 
 
 class EarlierClaimData(msgspec.Struct, frozen=True, kw_only=True):
-    """The data of ``claim`` as of ``at``. If ``snapshot`` is in a trash ``entry``, that entry is restored first."""
+    """The data of ``claim`` as of ``at``. If ``snapshot`` is in a trash ``entry``, that entry is restored first.
+
+    That moves the claim to the ``node`` with the entry.
+    """
 
     claim: str
     at: dt.datetime
     snapshot: str = ""
     entry: TrashEntry | None = None
+    node: str = ""
     backup: str = ""
     replays_wal: bool = False
 
@@ -65,6 +69,7 @@ class ClaimVersions:
         self._api, self._claim = api, claim
         self._volume = present_volume(api.view, api.namespace, claim)
         self._entries: list[TrashEntry] = []
+        self._nodes: dict[str, str] = {}  # by the ID of an entry that is on a node's own disk
         self.snapshots: list[FoundSnapshot] = []
         self.unread = ""
 
@@ -82,6 +87,7 @@ class ClaimVersions:
         for item in trash.items:
             if (origin := item.entry.origin).claim == self._claim and is_in_owning_namespace(api.view, origin):
                 self._entries.append(item.entry)
+                self._nodes[item.entry.id] = item.node if origin.layout.export is None else ""
                 if origin.layout.fs_type == BTRFS:
                     with suppress(BadRequest):  # from a released worker, which looks for a volume with the entry's ID
                         await self._list(item.node, item.entry.id, item.entry)
@@ -111,10 +117,14 @@ class ClaimVersions:
 
     def _first_trashed_after(self, at: dt.datetime) -> EarlierClaimData | None:
         later = (each for each in self._entries if each.trashed_at > at and each.origin.reason in (DELETED, REPLACED))
-        return next((EarlierClaimData(claim=self._claim, at=each.trashed_at, entry=each) for each in later), None)
+        return next((self._data(each.trashed_at, each) for each in later), None)
 
     def _from_snapshot(self, found: FoundSnapshot) -> EarlierClaimData:
-        return EarlierClaimData(claim=self._claim, at=found.at, snapshot=found.info.id, entry=found.entry)
+        return self._data(found.at, found.entry, found.info.id)
+
+    def _data(self, at: dt.datetime, entry: TrashEntry | None, snapshot: str = "") -> EarlierClaimData:
+        node = self._nodes[entry.id] if entry else ""
+        return EarlierClaimData(claim=self._claim, at=at, snapshot=snapshot, entry=entry, node=node)
 
     async def _list(self, node: str, volume: str, entry: TrashEntry | None) -> None:
         listed = await ask_node(

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import dataclasses
 import datetime as dt
+import itertools
 from collections.abc import Collection
 
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.operation import CLAIM, REWIND_POINT_PREFIX
 from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.trash_entry import DELETED
 from orchestr8.api.storage.unprotected_data import TEMPORARY, UNSUPPORTED, UnprotectedData
+from orchestr8.api.storage.volume import is_locally_provisioned
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import Database, clients_of
 from orchestr8.applications.objects import Document
@@ -37,6 +40,7 @@ from orchestr8.master.sources.record import all_sources
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
 from orchestr8.master.storage.health.unprotected import exclusion_command
 from orchestr8.master.storage.rollback.runner import rollback_permissions
+from orchestr8.master.storage.transfer.placement import has_copy_on
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.volume_rules.unprotected import unprotected_among
 from orchestr8.store.command import Key
@@ -148,6 +152,7 @@ async def plan_rewind(api: RequesterApi, name: str, parameters: RewindParameters
         if change := await find_change(api, key, wanted):
             _check_images(api, change)
             plan.changes.append(change)
+    _check_one_node(api, plan)
     _add_workloads(api, plan, keys | present)
     return plan
 
@@ -213,6 +218,29 @@ async def _add_data(
     if data and not (data.snapshot or data.entry or api.may(operation_permission("create", api.namespace))):
         raise Forbidden(f"restoring claim {claim} from {data.origin} needs the role admin, or `create` on operations")
     plan.data += [data] if data else []
+
+
+def _check_one_node(api: RequesterApi, plan: RewindPlan) -> None:
+    """Raise Conflict if a claim would return on another node than the other claims of its pods."""
+    returning = {each.claim: each.node for each in plan.data if each.node}
+    for key, wanted in plan.wanted.items():
+        names = referenced_names(wanted["spec"]) if wanted and key.kind in WORKLOAD_KINDS else ()
+        claims = sorted({name for kind, name in names if kind == CLAIM})
+        for claim, other in itertools.product(filter(returning.__contains__, claims), claims):
+            node = returning[claim]
+            if not (returning[other] == node if other in returning else _can_stay(api, other, node)):
+                move = f"First run: orchestr8 volume move {other} -n {api.namespace} --to {node} --stop-pods"
+                raise Conflict(
+                    f"nothing was changed, because the earlier data of claim {claim} is on node {node}, but "
+                    f"{label_of(key)} also needs claim {other}, whose data is not. "
+                    f"{'Choose another time' if other in returning else move}"
+                )
+
+
+def _can_stay(api: RequesterApi, claim: str, node_name: str) -> bool:
+    """Return whether a pod on the node could use the claim's present volume."""
+    volume, node = present_volume(api.view, api.namespace, claim), api.view.get(Node, "", node_name)
+    return not (volume and node and is_locally_provisioned(volume)) or has_copy_on(api.view, volume, node)
 
 
 def _add_workloads(api: RequesterApi, plan: RewindPlan, members: Collection[Key]) -> None:

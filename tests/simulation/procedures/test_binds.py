@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import trio
 
@@ -136,3 +137,24 @@ async def test_claim_reaches_no_further_than_a_host_path_pod(tmp_path, autojump_
         assert "level baseline of namespace default forbids /srv/a" in " ".join(refused.output.split())
         for line in ("backup allowed", f"backup allowed -o {tmp_path}/a.tar", "restore allowed --from latest --yes"):
             assert "forbids /srv/a" in " ".join((await cluster.attempt(f"volume {line}")).output.split())
+
+
+async def test_rewind_does_not_separate_the_claims_of_a_pod(tmp_path, autojump_clock):
+    """After a move, the snapshots of the volume are in the first node's trash, and the directory has only backups."""
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.set_backup_target()
+        for line in ("first", "second"):
+            both = service(cluster, "./data", line) | {"volumes": ["./data:/data", f"{PATH}:/files"]}
+            await cluster.run(deploy(tmp_path, {"db": both}))
+            if line == "first":
+                await cluster.run(f"volume backup {CLAIM}")
+        await trio.sleep(2)
+        at, first = cluster.world.clock.now().isoformat(), await running_on(cluster)
+        await trio.sleep(2)
+        await cluster.run(f"volume move {CLAIM} --to {({'w1', 'w2'} - {first}).pop()} --stop-pods")
+        pods, rewind = cluster.pods("db"), f"rollback app/shop --at {at} --yes"
+        refusal = " ".join((await cluster.fail(rewind, 4)).split())
+        assert [each.metadata.uid for each in cluster.pods("db")] == [each.metadata.uid for each in pods]
+        await cluster.run(re.search(r"First run: orchestr8 (.*? --stop-pods)", refusal)[1])
+        await cluster.run(rewind)
+        assert await running_on(cluster) == first and cluster.storage.read("shop-data-dir")[0] == "first"
