@@ -156,6 +156,11 @@ async def _wait_for_previous(session: ReleaseSession, state: ReleaseState, *, is
     await wait_for_service_rules(session)
     if state.main and (main := await session.find("Deployment", state.main)) and not main["spec"]["replicas"]:
         return f"The previous release is in place, but {state.main} is scaled to zero"
+    others = {each.key for each in state.project.workloads} - {*map(object_key, awaited)} if state.project else set()
+    for kind, name in sorted(others - {*state.created}):
+        other = await session.find(kind, name) if kind == "Deployment" else None
+        if other and other["spec"]["replicas"] and not other.get("status", {}).get("availableReplicas"):
+            return f"The previous release is in place, but {name} has no ready pod"
     recreates = any(each["spec"].get("strategy", {}).get("type") == "Recreate" for each in awaited)
     return _RUNNING_AGAIN if state.stops_pods or (is_written and recreates) else _STILL_RUNNING
 

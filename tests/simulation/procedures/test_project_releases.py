@@ -22,6 +22,14 @@ def running(cluster):
     return sorted(f"{each.name} {each.image.rpartition(':')[2]}" for each in containers)
 
 
+async def test_undo_does_not_call_a_release_running_that_never_worked(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            services = {"api": service(cluster, version), "db": service(cluster, "bad", CRASH, restart="always")}
+            printed = " ".join((await cluster.fail(deploy(tmp_path, services))).split())
+        assert "The previous release is in place, but db has no ready pod" in printed
+
+
 async def test_one_crashing_service_undoes_the_whole_project(tmp_path, autojump_clock):
     async def specs():
         found = json.loads(await cluster.run("get deploy,ds,svc,netpol -o json"))["items"]
