@@ -165,7 +165,9 @@ def lose_everything(fleet: Fleet) -> None:
     for name in former:
         fleet.shell(f"orchestr8 node remove {name} --force")
     cluster.start_workers()
-    assert "the restore is complete" in fleet.shell("orchestr8 master init --await-restore")  # as --worker ends
+    printed = fleet.shell("orchestr8 master init --await-restore")  # as --worker ends
+    assert "the restore is complete" in printed
+    assert printed.count(": restored backup ") == len(_list_volumes(fleet))
     _allow_loss_since_backups(saved)
 
 

@@ -27,6 +27,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host.restore_report import SiteOwner, check_host_data, print_not_restored, print_outcome
 from orchestr8.compose.membership import application_of
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
+from orchestr8.util.terminal_text import sanitized
 
 Document = dict[str, Any]
 
@@ -81,12 +82,24 @@ def wait_until_serving(cluster: Cluster) -> None:
                 raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
             progress.update(delays[0].text)
             time.sleep(_POLL_SECONDS)
+    for line in _describe_volumes(cluster):
+        echo(sanitized(line))
     print_outcome({url: owner for url, owner, _ in sites}, left_out)
     if copies:
         echo(_describe_copies(copies))
     if absent := _absent_nodes(cluster):
         output.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
     check_host_data(left_out)
+
+
+def _describe_volumes(cluster: Cluster) -> Iterator[str]:
+    """Say from when each claim's data is, because that may be long before the cluster's state."""
+    events = _list(cluster, "events", fieldSelector="reason=VolumeRestored")
+    events.sort(key=lambda event: event.get("lastTimestamp") or "")
+    outcomes = {event["involvedObject"]["name"]: event["message"] for event in events}
+    for volume in _list(cluster, "persistentvolumes"):
+        if (claim := volume["spec"].get("claimRef")) and (outcome := outcomes.get(volume["metadata"]["name"])):
+            yield f"claim {claim['namespace']}/{claim['name']}: {outcome}"
 
 
 def _left_out(status: Document, copies: Collection[str]) -> list[UnprotectedData]:

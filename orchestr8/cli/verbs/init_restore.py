@@ -190,7 +190,7 @@ def _print_result(done: NewCluster) -> None:
     made_at = done.verified.header.made_at
     echo(
         f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and the cluster CA. Later "
-        "changes are lost."
+        "changes are lost. Each volume returns to its own last backup, which may be older."
     )
     if done.aside is not None:
         echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
@@ -213,7 +213,8 @@ def print_next_steps(done: NewCluster, name: str, config_file: Path) -> None:
 
 
 def _print_worker_advice(address: str) -> None:
-    echo("Workers that still have their data reconnect if a master kept its address. Otherwise run on each:")
+    echo("Workers that still have their data reconnect if a master kept its address.")
+    echo("Otherwise run this on each, unless you are only rehearsing a restore:")
     echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {address} > {_WORKERS_MASTERS}")
     echo("  systemctl restart orchestr8-worker  # its pods keep running")
 
