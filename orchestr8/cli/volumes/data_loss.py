@@ -111,7 +111,9 @@ def announce_node_data(cluster: Cluster, hostname: str, fate: str) -> None:
         if text := describe_second_copy(volume, name, ready, fate):
             _say(f"{text}; {_backup_of(volume)}")
         elif storage.node_of(volume) == hostname:
-            _say(f"the data of {_label(volume)} {fate}; {_backup_of(volume)}")
+            directory = host_directory_of(volume)
+            own_fate = f"stays in {directory.path} on {name}, out of the cluster's reach" if directory else fate
+            _say(f"the data of {_label(volume)} {own_fate}; {_backup_of(volume)}")
 
 
 def describe_second_copy(volume: PersistentVolume, node: str, ready: Collection[str], fate: str) -> str:

@@ -118,5 +118,5 @@ def _find_secret(view: View, params: TargetParams) -> Secret | None:
     options = "".join(f" {source.format(key)}" for key in REQUIRED_KEYS[scheme])
     raise BadRequest(
         f"{problem}: run "
-        f"`orchestr8 create secret generic {name}{options} -n {params.namespace}` and pass --secret {name}"
+        f"`orchestr8 create secret generic {name}{options} -n {TARGET_KEY.namespace}` and pass --secret {name}"
     )

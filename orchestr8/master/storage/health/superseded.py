@@ -47,7 +47,7 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
             f"backup and the outage are missing from the claim, and are in the node's trash as {entry.id}{expiry}",
             hurts=claimed.subject,
             remedy=f"orchestr8 volume restore {claimed.arguments} --from {entry.id}  # moves the writes since the "
-            "restore to the trash instead; to compare both, restore it into a new claim; to keep the present data, "
-            f"run: orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-",
+            "restore to the trash instead; to compare both, create a claim and restore it there; to keep the present "
+            f"data, run: orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-",
             lasting=True,
         )

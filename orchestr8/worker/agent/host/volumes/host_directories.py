@@ -102,7 +102,8 @@ class HostDirectories:
         with contextlib.ExitStack() as cleanup:
             directory = cleanup.enter_context(self._open_data(record))
             if wanted.must_be_empty and known is None and _own_names(directory):
-                raise VolumeFailed(f"{wanted.path} already has files on this node: move them away, and try again")
+                host = os.uname().nodename
+                raise VolumeFailed(f"{wanted.path} already has files on host {host}: move them away, and try again")
             self._write(name, _NEXT_RECORD, record)
             remove_tree(directory.path / INCOMING)
             os.mkdir(INCOMING, 0o700, dir_fd=directory.descriptor)

@@ -152,7 +152,7 @@ async def test_lost_directory_is_not_replaced_by_an_empty_one(node: BackupNode, 
 
 
 async def test_files_of_another_owner_are_not_replaced(node: BackupNode, data: Path):
-    with pytest.raises(VolumeFailed, match="already has files on this node"):
+    with pytest.raises(VolumeFailed, match="already has files on host"):
         await replace_files(node.volumes, data, must_be_empty=True)
     assert contents(data) == {"a": "old"} and not await node.volumes.directories()
 
