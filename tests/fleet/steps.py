@@ -93,6 +93,7 @@ def rewind(fleet: Fleet) -> None:
     forge.version = next(each for each in forge.versions if each != forge.version)
     forge.release()  # a new image takes a restore point, so no older snapshot is the nearest
     second = int(time.time()) + 1
+    until("that second has ended", time.time, holds=lambda now: now >= second + 1)
     _release_next_edition(forge)
     forge.write(Kind.ROW), forge.write(Kind.FILE)
     asked_at = time.time()

@@ -27,10 +27,10 @@ import random
 import sys
 import threading
 import time
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import structlog
 import trio
 
@@ -123,7 +123,7 @@ async def execute(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, An
                 "index": store.status().applied_index,
             }
         case "status":
-            return asdict(store.status())
+            return msgspec.to_builtins(store.status())
         case "transfer":
             started = trio.current_time()
             return {"handed_over": await store.transfer_leadership(), "seconds": trio.current_time() - started}
