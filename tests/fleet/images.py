@@ -56,7 +56,7 @@ exec "$@"
 def downloaded(name: str, script: str, *arguments: str) -> Path:
     """Return the directory in which `make fleet-packages` has run the shell script.
 
-    Each directory that the script leaves in layers/ becomes a layer. `debian DIRECTORY PACKAGE,...` installs Debian 12,
+    Each directory that the script leaves in `layers` becomes a layer. `debian DIRECTORY PACKAGE,...` adds Debian 12,
     and $PYTHON can import the tests' modules.
     """
 
