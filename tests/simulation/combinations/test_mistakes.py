@@ -11,8 +11,7 @@ Add each new entrance to entrances.py. The required outcomes are:
   repairs it. (`compose up`: It does not check the site, and the services must be rolled back first.)
 - A lost client, or a killed leader: The release finishes, and its migration runs once.
 - A half-copied Docker volume: The release is refused, and no process or data changes.
-- A claim with data in the trash: The release is refused, and no empty claim is created. (`compose up`: It warns and
-  starts empty.)
+- A claim with data in the trash: The release is refused, and no empty claim is created.
 
 Databases have no migrations. The dashboard's requests are sent without a browser. Most entrances are `slow`.
 """
@@ -46,7 +45,7 @@ class Shop:
     def __init__(self, entrance, project, owner):
         self.owner, self.site = owner, Site(self.name, NAMESPACE, has_volume=True, project=project)
         self.release = partial(entrance, owner, self.site)
-        self.is_like_docker = entrance is entrances.compose_up  # it undoes nothing, and only warns about the trash
+        self.is_like_docker = entrance is entrances.compose_up  # it undoes nothing
         self.good, self._writes = None, []
 
     async def prepare(self):
@@ -186,7 +185,7 @@ async def data_in_the_trash(subject):
     await cluster.wait_for("the data is in the trash", lambda: lines <= cluster.storage.trashed_lines())
     report = await subject.release(subject.new_version())
     assert claim in report.text and "trash" in report.text, report.text
-    assert report.has_succeeded == owner.has_claim(claim) == subject.is_like_docker, report.text
+    assert not report.has_succeeded and not owner.has_claim(claim), report.text
     assert lines <= cluster.storage.trashed_lines()
 
 
