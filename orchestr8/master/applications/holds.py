@@ -16,7 +16,7 @@ from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRe
 from orchestr8.errors import Conflict
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_workload
-from orchestr8.master.applications.released_versions import VersionHistory, uploaded_files
+from orchestr8.master.applications.released_versions import VersionHistory, source_files
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
@@ -53,7 +53,7 @@ async def choose_commit(session: ReleaseSession, checkout: GitCheckout) -> GitCh
     return None
 
 
-def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool:
+async def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool:
     """Return whether the request now has the image that runs instead of the plan's, and must be planned again.
 
     Raises OperationFailed if the plan has a rolled-back version that only other files could replace.
@@ -72,7 +72,7 @@ def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool:
             continue
         is_rolled_back, name = history.has_rolled_back(images), with_short_digest(images[0])
         if request.project or request.images:
-            if is_rolled_back or history.has_rolled_back_files(uploaded_files(request, planned.key[1])):
+            if is_rolled_back or history.has_rolled_back_files(source_files(session, planned.key[1])):
                 raise _refusal(request, planned.title, name)
         elif _names_other_image(request, history.images[0]):
             return False
@@ -81,8 +81,10 @@ def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool:
             kept = with_short_digest(history.images[0])
             session.run.print(NOTE, f"Keeping {kept}, because {name} {reason}. To release that image, add --again")
             session.keep_image(history.images[0])
+            if session.checkout is not None:  # a new source must not record the commit as released
+                await session.run.write(change_cause=f"{KEPT_CAUSE}{kept}"[:CHANGE_CAUSE_CHARS])
             return True
-        elif history.has_rolled_back_files(uploaded_files(request, planned.key[1])):
+        elif history.has_rolled_back_files(source_files(session, planned.key[1])):
             raise _refusal(request, planned.title, name)
     return False
 

@@ -41,7 +41,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     if request.project is None:  # the proxies can start during the build, unless a file may have more host names
         await sites.open(session, HostChange.of(request.application))
     plan = await planner.prepare(session)
-    if keep_running_image(session, plan):
+    if await keep_running_image(session, plan):
         planner = planner_for(session, session.request, inputs)
         plan = await planner.prepare(session)
     await check_c_libraries(session, plan)

@@ -91,9 +91,7 @@ class _Release:
                 is_new_site=state.is_new_site,
                 added_sites=state.added_sites,
             ),
-            lambda view: combined_step(
-                *filter(None, (watch, record_versions_step(self._session.request, state, view)))
-            ),
+            lambda view: combined_step(*filter(None, (watch, record_versions_step(self._session, state, view)))),
         )
 
     async def _snapshot(self) -> None:

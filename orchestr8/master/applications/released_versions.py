@@ -14,9 +14,9 @@ from orchestr8.api.application import Application
 from orchestr8.api.encoding import codec
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.plan import images_of
-from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.objects import digest, object_name
 from orchestr8.master.applications.pods import Workload
+from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -27,7 +27,7 @@ _VERSIONS_KEPT = 10
 
 
 class Version(NamedTuple):
-    """Digests of a workload's image names, and of the uploaded files from which they were built, or ""."""
+    """Digests of a workload's image names, and of the files or the commit from which they came, or ""."""
 
     images: str
     files: str = ""
@@ -74,23 +74,26 @@ def _served_versions(view: View, workload: Workload) -> list[Version]:
     return list(dict.fromkeys(Version(digest(each.images)) for each in oldest_first))[::-1]
 
 
-def uploaded_files(request: ReleaseRequest, workload: str) -> str:
-    """Return the digest of the files from which the request builds the workload's image, or ""."""
+def source_files(session: ReleaseSession, workload: str) -> str:
+    """Return the digest of the commit, or of the uploaded files from which the workload's image is built, or ""."""
+    request = session.request
+    if session.checkout is not None:  # the cause names the commit that is built, which may not be the newest
+        return digest(commit) if (commit := request.change_cause.partition(" ")[0]) else ""
     services = request.project.builds if request.project else {}
     build = next((each.pending for name, each in services.items() if object_name(name) == workload), request.build)
     return digest(build.params.context) if build else ""
 
 
-def record_versions_step(request: ReleaseRequest, state: ReleaseState, view: View) -> TransactionStep | None:
+def record_versions_step(session: ReleaseSession, state: ReleaseState, view: View) -> TransactionStep | None:
     """Return the step with which a release ends. The requester needs no right to the Application."""
-    namespace, name = request.application.namespace, request.application.name
-    if request.database or (app := find_application(view, namespace, name)) is None:
+    namespace, name = session.namespace, session.name
+    if session.request.database or (app := find_application(view, namespace, name)) is None:
         return None
     record = {}
     for workload in (each for each in ApplicationMembers(view, namespace, name).workloads if each.kind != "Job"):
         history, key = VersionHistory(view, app, workload), (workload.kind, workload.metadata.name)
         before = images_of(state.find_previous(*key)) if key in state.restarted else history.images
-        record[history.key] = history.after_release(before, uploaded_files(request, key[1]))
+        record[history.key] = history.after_release(before, source_files(session, key[1]))
     if record == app.status.released_versions:
         return None
     changed = app.with_status(replace(app.status, released_versions=record))

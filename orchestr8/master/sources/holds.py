@@ -34,7 +34,8 @@ def is_repeat(followed: FollowedApplication, commit: str, *, ignores_rehearsal: 
         return False
     if last.phase == RUNNING and last.changed_nothing and not last.is_repeat:  # the new release replaces it
         return False
-    has_never_run = all(each.changed_nothing for each in followed.releases if each.commit == commit and not each.kept)
+    tried = [each for each in followed.releases if each.commit == commit and not each.kept]
+    has_never_run = bool(tried) and all(each.changed_nothing and not each.is_repeat for each in tried)
     return not (has_never_run and (followed.has_new_build or ignores_rehearsal))  # these options are meant for it
 
 

@@ -15,6 +15,7 @@ import trio
 
 from orchestr8.api.operation import WATCH
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.sources.record import all_sources
 from tests.simulation import steady
 from tests.simulation.combinations import entrances
 from tests.simulation.combinations.descriptions import COMMAND, JOB, first_options, source_files
@@ -208,7 +209,14 @@ async def dashboard_form(shop):
 async def follow_again(shop):
     """A new source knows nothing about the commits of the earlier one."""
     await shop.run("source remove shop")
+    assert "was rolled back" in await shop.cluster.fail(f"{shop.line} --build-arg B=1", 4)
+    await shop.run("source remove shop")
     assert "Keeping" in await shop.run(shop.line)
+    (source,) = all_sources(shop.cluster.view)
+    assert source.application.released is None
+    assert "was rolled back" in await shop.cluster.fail(f"{shop.line} --build-arg B=2", 4)
+    assert "was rolled back" in await shop.cluster.fail(f"{shop.line} --build-arg B=3", 4)
+    assert "Keeping" in await shop.run(f"{shop.line} --build-arg ''")
 
 
 OF_PROJECT = [deploy_variable, deploy_host, deploy_every, edit_application, set_env, deploy_unchanged]
