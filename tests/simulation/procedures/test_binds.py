@@ -158,3 +158,15 @@ async def test_rewind_does_not_separate_the_claims_of_a_pod(tmp_path, autojump_c
         await cluster.run(re.search(r"First run: orchestr8 (.*? --stop-pods)", refusal)[1])
         await cluster.run(rewind)
         assert await running_on(cluster) == first and cluster.storage.read("shop-data-dir")[0] == "first"
+
+
+async def test_second_copy_of_a_project_does_not_start_on_its_directory(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        deploy(tmp_path, {"db": service(cluster, "./data")})
+        up = f"compose -p shop -f {tmp_path}/compose.yaml up --bind-node w1"
+        await cluster.run(f"{up} -n default")
+        refusal = " ".join((await cluster.fail(up, 4)).split())
+        assert "project shop in namespace default already runs with" in refusal and not cluster.pods("db", "shop")
+        await cluster.run(f"{up} -n default")
+        await cluster.run("compose down -p shop -n default")
+        await cluster.run(up)

@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.confinement import is_safe_sysctl
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.host_directory import HOST_CLASS
+from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
 from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
 from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
 from orchestr8.api.well_known import DOCKER_OPTIONS
@@ -15,14 +17,14 @@ from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.objects import DATABASE_URL, DeployOptions, Document
 from orchestr8.applications.origin import check_same_origin, recorded_origin
-from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan
+from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, object_key
 from orchestr8.applications.site_check import check_host_is_free
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose.bind_sources import BindNodes
 from orchestr8.compose.convert import ConvertedProject, ExternalObject
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.live import annotation, claims_apart
-from orchestr8.compose.objects import PROJECT_LABEL, label_value
+from orchestr8.compose.objects import BIND_SOURCE, PROJECT_LABEL, label_value
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.inspection import InspectingNodes
 from orchestr8.master.applications.requester import RequesterApi
@@ -88,6 +90,8 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
                 "choose another namespace with -n" + (", or set `external: true`" if kind == CLAIM else ""),
                 Conflict.code,
             )
+    for claim in (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in live):
+        _check_directory_is_unused(api.view, claim)
     nodes = {
         claim.name or "": node_of(each)
         for each in api.view.list(PersistentVolume)
@@ -106,6 +110,25 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
             "; ".join(f"orchestr8 volume move {name} -n {api.namespace} --to {to} --stop-pods" for name, to in moves),
             Conflict.code,
         )
+
+
+def _check_directory_is_unused(view: View, claim: Document) -> None:
+    """A forgotten -n or --name would start a project a second time, and two servers would write the same files."""
+    place = {key: annotation(claim, key) for key in (BIND_SOURCE, HOST_DIRECTORY, SELECTED_NODE)}
+    if not (all(place.values()) and place[BIND_SOURCE].startswith("./")):
+        return
+    for other in (each for each in view.list(PersistentVolumeClaim) if each.spec.storage_class_name == HOST_CLASS):
+        meta = other.metadata
+        pods = view.list(Pod, meta.namespace) if place.items() <= meta.annotations.items() else ()
+        if any(uses_claim(pod, meta.name) and not pod.has_finished for pod in pods):
+            project = meta.labels.get(PROJECT_LABEL, "")
+            raise OperationFailed(
+                f"nothing was deployed, because project {project} in namespace {meta.namespace} already runs with "
+                f"{place[HOST_DIRECTORY]} on node {place[SELECTED_NODE]}",
+                f"to update that project, use its name and add -n {meta.namespace}. For a second instance, copy the "
+                "project to another directory",
+                Conflict.code,
+            )
 
 
 def check_databases(namespace: str, plan: ReleasePlan, live: _Live) -> None:
