@@ -9,6 +9,7 @@ import base64
 import xmlrpc.client
 from pathlib import Path
 from typing import Any
+from xml.parsers.expat import ExpatError
 
 import httpx
 
@@ -99,5 +100,5 @@ class WordPress(Application):
         request = xmlrpc.client.dumps((1, USER, PASSWORD, *arguments), method)
         try:
             return xmlrpc.client.loads(expect(200, self.http.post("/xmlrpc.php", content=request)).text)[0][0]
-        except xmlrpc.client.Fault as fault:
-            raise httpx.HTTPError(fault.faultString) from fault
+        except (xmlrpc.client.Fault, ExpatError) as error:  # without its database, WordPress sends an empty page
+            raise httpx.HTTPError(str(error)) from error
