@@ -73,12 +73,15 @@ def restored_template(workload: Document, revision: Revision) -> Document:
 def _keep_volumes(template: Document, container: Document, present: Document, old: Document) -> None:
     """A volume that has moved returns to the path at which the restored version expects it."""
     pod, kept = template["spec"], persistent_mounts(present["spec"], old)
-    mounts, used = mounts_by_path(container), _mounted_names(pod)
+    mounts = mounts_by_path(container)
     elsewhere = [_data_of(pod, each) for path, each in persistent_mounts(pod, container).items() if path not in kept]
     for path, mount in kept.items():
         data = source, _ = _data_of(present["spec"], mount)
         if (_data_of(pod, mounts[path]) == data) if path in mounts else (data in elsewhere):
             continue
+        if path in mounts:  # under a new name, `apply` would never remove the volume that takes this one's place
+            container["volumeMounts"] = [each for at, each in mounts.items() if at != path]
+            _drop_volumes(pod, {mounts[path]["name"]})
         volumes = pod.setdefault("volumes", [])
         name = next((each["name"] for each in volumes if each == {"name": each["name"], **source}), "")
         if not name:
@@ -95,8 +98,29 @@ def _keep_volumes(template: Document, container: Document, present: Document, ol
             pod.update(
                 {field: present["spec"][field] for field in ("nodeSelector", "affinity") if field in present["spec"]}
             )
-    if replaced := used - _mounted_names(pod):
-        pod["volumes"] = [each for each in pod["volumes"] if each["name"] not in replaced]
+
+
+def _drop_volumes(pod: Document, names: set[str]) -> None:
+    """Remove those of the volumes that no container mounts."""
+    unused = names - _mounted_names(pod)
+    pod["volumes"] = [each for each in pod.get("volumes", ()) if each["name"] not in unused]
+
+
+def describe_kept_claims(revision: Document, restored: Document) -> list[str]:
+    """Name the paths at which the revision had another claim, because the user may have wanted that one back."""
+
+    def claims(deployment: Document) -> dict[str, str]:
+        pod = deployment["spec"]["template"]["spec"]
+        mounts = (mount for each in pod["containers"] for mount in each.get("volumeMounts", ()))
+        sources = {each["mountPath"]: _data_of(pod, each)[0].get("persistentVolumeClaim") for each in mounts}
+        return {path: each["claimName"] for path, each in sources.items() if each}
+
+    earlier = claims(revision)
+    return [
+        f"{path} keeps the claim {name}, although that revision had {earlier[path]}. To change a volume, deploy"
+        for path, name in claims(restored).items()
+        if earlier.get(path, name) != name
+    ]
 
 
 def _data_of(pod: Document, mount: Document) -> tuple[Document, str]:

@@ -72,9 +72,11 @@ async def test_a_project_keeps_its_volumes_and_database(tmp_path, autojump_clock
         await cluster.run(release("v1", ["old:/srv"]))
         settings = {"x-orchestr8": {"databases": {"db": {"engine": "postgres", "services": ["web"]}}}}
         await cluster.run(release("v2", ["files:/data", "new:/srv"], **settings))
-        await cluster.run("rollback app/shop --yes --wait")
+        printed = " ".join((await cluster.fail("rollback app/shop --yes --wait", 0)).split())
+        assert "/srv keeps the claim new, although that revision had old" in printed
         assert mounts(cluster, "web") == {"/data": "files", "/srv": "new"}
         assert cluster.storage.read("files") == ["v2", "v1"] and databases(cluster, "web") == {"DATABASE_URL": "db"}
 
         await cluster.run(release("v3", ["old:/srv"]))
         assert mounts(cluster, "web") == {"/srv": "old"} and not databases(cluster, "web")
+        assert len(cluster.view.get(Deployment, "default", "web").spec.template.spec.volumes) == 1

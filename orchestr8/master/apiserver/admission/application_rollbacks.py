@@ -14,7 +14,13 @@ from orchestr8.api.operation import REWIND
 from orchestr8.api.well_known import BROKEN_BY_MIGRATION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.objects import APPLICATION_LABEL, annotations_of
-from orchestr8.applications.rollback import DEPLOY_OPTIONS, keep_data, keep_deploy_options, rollback_warnings
+from orchestr8.applications.rollback import (
+    DEPLOY_OPTIONS,
+    describe_kept_claims,
+    keep_data,
+    keep_deploy_options,
+    rollback_warnings,
+)
 from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
@@ -40,10 +46,11 @@ def with_deploy_options(old: Any, new: Any, identity: Identity, view: View) -> A
     requests = unfinished_requests(view, old.metadata.namespace)
     if not any(each.name in operations and each.spec.type == REWIND for each in requests):  # it rewinds the claims too
         keep_data(restored, before)
-    spec, warnings = codec.from_builtins("Deployment", restored).spec, []
+    spec = codec.from_builtins("Deployment", restored).spec
+    warnings = describe_kept_claims(codec.to_builtins(new), restored)
     if PROJECT_LABEL not in old.metadata.labels:
         keep_deploy_options(restored, before)
-        warnings = rollback_warnings(restored, before)
+        warnings += rollback_warnings(restored, before)
     return Admitted(with_metadata(change(new, spec=spec), annotations=annotations_of(restored)), tuple(warnings))
 
 
