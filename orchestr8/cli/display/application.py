@@ -50,7 +50,7 @@ def _source_lines(source: ApplicationSource) -> Iterator[str]:
     else:
         yield source.image and f"image {source.image}"
     build, compose = source.build or BuildOptions(), source.compose or ComposeOptions()
-    yield f"Compose project {compose.project}" if source.compose else ""
+    yield f"Compose project {compose.project}".rstrip() if source.compose else ""
     options = {
         "--path": [source.git.path] if source.git else [],
         "--dockerfile": [build.dockerfile],

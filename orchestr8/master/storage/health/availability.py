@@ -99,6 +99,13 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
             return None  # it fails over
     space = _node_spaces(view).get(hostname)
     outage, since = _node_outage(space.node if space is not None else None)
+    if annotations.get(storage.RESTORE_PENDING) == storage.NO_BACKUP:
+        cause = f"the target has no backup of its data, so only the disk of node {hostname} has it"
+        remedy = (
+            f"orchestr8 delete pvc {claimed.arguments}  # if that disk is lost; then deploy or apply the application "
+            "again. It starts empty, or for a bind mount with the files that you have put into the directory"
+        )
+        return UnavailableData(Problem(reason=RESTORE_PENDING, cause=cause, hurts=claimed.subject, remedy=remedy))
     if storage.RESTORE_PENDING in annotations:
         reason, cause = RESTORE_PENDING, "its data is waiting to be restored from the backup target"
     elif outage and hostname:

@@ -127,8 +127,8 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         await propose_steps(deps, mark_lost)
         raise NotFound(
             "the target has no backup of this volume, so only its node has the data. To start empty, delete the claim "
-            f"and create it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of an "
-            f"earlier volume, you can restore that with `orchestr8 volume restore {name} -n {namespace} --from BACKUP`"
+            f"and deploy or apply it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of "
+            f"an earlier volume, restore that with `orchestr8 volume restore {name} -n {namespace} --from BACKUP`"
         )
     point = (await read_archive(deps, namespace, name, backups)).newest_point(backups[-1])
     backup = point.backup

@@ -175,6 +175,7 @@ def test_missing_directory_is_restored_on_its_own_node():
     ("annotations", "words"),
     [
         ({storage.RESTORE_PENDING: "latest"}, "waiting to be restored"),
+        ({storage.RESTORE_PENDING: storage.NO_BACKUP}, "the target has no backup of its data"),
         ({storage.BUSY: f"{EARLIER} restore-x7k2p"}, "locked by an operation in progress (restore)"),
     ],
 )
