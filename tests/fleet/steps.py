@@ -133,7 +133,7 @@ def lose_a_host(fleet: Fleet) -> None:
     reports.wait_for_health(fleet, "Down", *(each.name for each in fleet.applications if each.kinds))
     commands = until(
         "`status` has a command for each volume",
-        lambda: re.findall(r"orchestr8 volume restore .* --to \S+", fleet.shell("orchestr8 status", check=False)),
+        lambda: re.findall(r"orchestr8 volume restore .* --to \S+", fleet.shell("orchestr8 status 2>&1", check=False)),
         holds=lambda found: len(found) == len(volumes),
         seconds=300,
         step=5,
