@@ -93,9 +93,9 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
     for claim in (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in live):
         _check_directory_is_unused(api.view, claim)
     nodes = {
-        claim.name or "": node_of(each)
+        ref.name or "": node_of(each)
         for each in api.view.list(PersistentVolume)
-        if (claim := each.spec.claim_ref) and claim.namespace == api.namespace and each.status.phase == "Bound"
+        if (ref := each.spec.claim_ref) and ref.namespace == api.namespace and each.status.phase == "Bound"
     }
     hostnames = {each.metadata.name: hostname_of(each) for each in api.view.list(Node)}
     directories = {
