@@ -85,6 +85,6 @@ async def warn_about_database(session: ReleaseSession, name: str, state: Release
     claim = await session.find(CLAIM, database.claim)
     if claim is not None and claim["spec"].get("storageClassName") == LOCAL_CLASS:
         session.warn(
-            "the volume has no snapshots, so a backup that is made during writes may be unusable. To fix that: "
-            f"orchestr8 volume move {database.claim} -n {namespace} --class disk --stop-pods"
+            "the volume has no snapshots, so backups pause the database, and it can return only to a backup. "
+            f"To fix that: orchestr8 volume move {database.claim} -n {namespace} --class disk --stop-pods"
         )
