@@ -1,7 +1,7 @@
-"""Backs up a directory without snapshots as it was at one instant.
+"""Backs up or clones a directory without snapshots as it was at one instant.
 
-A pass of restic counts only if no file changed while it ran. If one did, the next pass runs while the writers are
-paused, and reads only what has changed since. Passes that do not count get no receipt, and are pruned.
+A pass counts only if no file changed while it ran. If one did, the next pass runs while the writers are paused. restic
+then reads only what has changed since. Its passes that do not count get no receipt, and are pruned.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from orchestr8.util import syscalls
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
 
 T = TypeVar("T")
-Guard = Callable[[], AbstractAsyncContextManager[None]]  # surrounds the run of restic that reads the files
+Guard = Callable[[], AbstractAsyncContextManager[None]]  # surrounds the program that reads the files
 
 _RUNNING_PASSES_MAX = 3
 _PAUSE_BELOW_SECONDS = 15.0  # after a longer pass, the next would probably outlast the pause

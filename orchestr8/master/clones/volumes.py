@@ -22,7 +22,6 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.applications.clone import SKIP, is_skipped
@@ -156,9 +155,6 @@ async def _provision(session: CloneSession, document: Document, original: Persis
     if is_live:
         marks = {CLONE_FROM: original.metadata.name, storage.DIRECTORY_CREATED: "yes"}
         volume = with_metadata(volume, annotations=volume.metadata.annotations | marks)
-        if layout_of(original).fs_type != BTRFS:
-            risk = "so files that change meanwhile, such as a database's, may be inconsistent in the copy"
-            session.run.print(WARNING, f"claim {name} has no snapshots, {risk}")
     client = ObjectClient.acting_as(session.deps, SYSTEM_USER)
     bound = codec.to_builtins(bound_volume(volume, claim, session.deps.clock.now()))
     await client.create(client.target("v1", "PersistentVolume", "", ""), bound)

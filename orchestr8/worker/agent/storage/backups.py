@@ -89,13 +89,14 @@ class VolumeBackupService:
                 async with self._files_to_back_up(request) as files:
                     # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
                     may_pause = not (files.is_snapshot or request.export or request.mounted_by)
+                    pause = functools.partial(freezer.paused, files.path, Path(self._volumes.root))
                     backup = await restic.back_up(
                         Path(files.path),
                         volume_uid=request.volume_uid,
                         is_live_copy=not files.is_snapshot,
                         is_manual=request.is_manual,
                         base=await read_base(Path(files.path)) if files.is_snapshot else None,
-                        pause=functools.partial(self._pause_writers, files.path) if may_pause else None,
+                        pause=pause if may_pause else None,
                         on_progress=on_progress,
                     )
                 # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
@@ -103,12 +104,6 @@ class VolumeBackupService:
                 return backup
 
         await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
-
-    @contextlib.asynccontextmanager
-    async def _pause_writers(self, path: str) -> AsyncIterator[None]:
-        writers = await trio.to_thread.run_sync(freezer.find_writers, path)
-        async with freezer.paused(writers, Path(self._volumes.root)):
-            yield
 
     @contextlib.asynccontextmanager
     async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:

@@ -1,4 +1,4 @@
-"""Backups of a directory without snapshots, while a process in a container's cgroup keeps writing to it."""
+"""Backups and clones of a directory without snapshots, while a process in a container's cgroup keeps writing to it."""
 
 from __future__ import annotations
 
@@ -11,9 +11,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import trio
 
 from orchestr8.backup.restic.messages import Repository
+from orchestr8.rpc.methods.volumes import CloneRequest
 from orchestr8.worker.agent.host.volumes import freezer
+from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.cgroups import ROOT, is_unified
 from tests.cluster.api import until
@@ -39,7 +42,7 @@ PAUSER = """
 import pathlib, sys, trio
 from orchestr8.worker.agent.host.volumes import freezer
 async def main():
-    async with freezer.paused(freezer.find_writers(sys.argv[1]), pathlib.Path(sys.argv[2]), int(sys.argv[3])):
+    async with freezer.paused(sys.argv[1], pathlib.Path(sys.argv[2]), int(sys.argv[3])):
         print(flush=True)
         await trio.sleep_forever()
 trio.run(main)
@@ -74,6 +77,11 @@ def wait_for_a_write(files: Path) -> None:
     until("the writer continues", (files / "a").read_text, holds=before.__ne__, seconds=120)
 
 
+def assert_one_instant(files: Path) -> None:
+    first, *others = (int((files / name).read_text()) for name in ("a", "z", "mapped"))
+    assert {first - each for each in others} <= {0, 1}
+
+
 def is_frozen(files: Path) -> bool:
     return [each.read_text().strip() for each in freezer.find_writers(str(files))] in (["FROZEN"], ["1"])
 
@@ -87,6 +95,15 @@ async def back_up(directory: Path) -> object:
     return await node_in(directory).back_up()
 
 
+async def source_of_clones(directory: Path) -> tuple[LinuxVolumes, Path]:
+    volumes = LinuxVolumes(directory, directory / "run")
+    volumes.prepare()
+    files = Path(await volumes.ensure_directory("pv", make=True))
+    (files / "a").touch()  # cp reads in the order of the inodes, so it reads the next file between the counters
+    (files / "large").write_bytes(os.urandom(32 << 20))
+    return volumes, files
+
+
 async def test_backup_has_the_files_of_one_instant(tmp_path: Path) -> None:
     node = node_in(tmp_path)
     files = await node.files()
@@ -97,9 +114,26 @@ async def test_backup_has_the_files_of_one_instant(tmp_path: Path) -> None:
     assert not backup.is_live_copy and not backup.changed
     assert [each.id for each in await node.backups()] == [backup.id]
     await node.restore(backup)
-    restored = await node.files()
-    first, *others = (int((restored / name).read_text()) for name in ("a", "z", "mapped"))
-    assert {first - each for each in others} <= {0, 1}
+    assert_one_instant(await node.files())
+
+
+async def test_clones_that_are_made_together_have_the_files_of_one_instant(tmp_path: Path) -> None:
+    volumes, files = await source_of_clones(tmp_path)
+    with writer(files):
+        async with trio.open_nursery() as nursery:
+            for name in ("first", "second"):
+                nursery.start_soon(volumes.disks.clone, CloneRequest(name=name, layout=PLAIN_DIRECTORY, source="pv"))
+        wait_for_a_write(files)
+    for name in ("first", "second"):
+        assert_one_instant(Path(await volumes.ensure_directory(name, make=False)))
+
+
+async def test_clone_is_refused_if_a_writer_cannot_be_paused(tmp_path: Path) -> None:
+    volumes, files = await source_of_clones(tmp_path)
+    with writer(files, in_container=False), pytest.raises(VolumeFailed, match="change faster than they can be copied"):
+        await volumes.disks.clone(CloneRequest(name="clone", layout=PLAIN_DIRECTORY, source="pv"))
+    assert await volumes.directories() == {"pv"}
+    assert list(tmp_path.rglob("large")) == [files / "large"]
 
 
 async def test_writer_that_cannot_be_paused_makes_it_a_live_copy(tmp_path: Path) -> None:
@@ -114,7 +148,7 @@ async def test_idle_files_and_neighbours_are_not_paused(tmp_path: Path, monkeypa
     files = await node.files()
     (files / "a").write_text("idle")
     (neighbour := files.with_name(f"{files.name}0")).mkdir()
-    monkeypatch.setattr(freezer, "paused", None)
+    monkeypatch.setattr(freezer, "_frozen", None)
     with writer(neighbour):
         assert not (await node.back_up()).is_live_copy
         assert not freezer.find_writers(str(files)) and freezer.find_writers(str(neighbour))

@@ -1,4 +1,4 @@
-"""Pauses the containers that can write to a directory, so that a backup sees the files of one instant.
+"""Pauses the containers that can write to a directory, so that a backup or a clone sees the files of one instant.
 
 The cgroup freezer is invisible to the processes, unlike SIGSTOP. A shell freezes and thaws them, so they continue in
 time even if the worker hangs or is killed. Sources: Linux, cgroup-v2.rst and cgroup-v1/freezer-subsystem.rst.
@@ -33,7 +33,8 @@ echo
 timeout --foreground --signal=KILL "$seconds" cat >/dev/null
 for file; do echo "$thawed" >"$file"; done
 """
-_paused: set[str] = set()  # container IDs; a node runs one backup at a time
+_turn = trio.Lock()  # the end of one pause would thaw the containers of another, and delete its record
+_paused: set[str] = set()  # container IDs
 _interruptible: dict[trio.CancelScope, str] = {}
 
 
@@ -49,11 +50,17 @@ def find_writers(directory: str) -> list[Path]:
 
 
 @contextlib.asynccontextmanager
-async def paused(files: list[Path], volumes_root: Path, seconds: int = PAUSE_SECONDS_MAX) -> AsyncIterator[None]:
-    """Pause the containers until the block ends, or for ``seconds``. Raises OSError.
+async def paused(directory: str, volumes_root: Path, seconds: int = PAUSE_SECONDS_MAX) -> AsyncIterator[None]:
+    """Pause the directory's writers until the block ends, or for ``seconds``. Raises OSError.
 
     A container may fail to freeze, or start meanwhile, so the caller must check that the files did not change.
     """
+    async with _turn, _frozen(await trio.to_thread.run_sync(find_writers, directory), volumes_root, seconds):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def _frozen(files: list[Path], volumes_root: Path, seconds: int) -> AsyncIterator[None]:
     record = "\n".join(map(str, files)).encode()
     await trio.to_thread.run_sync(lambda: replace_file(volumes_root / _RECORD, record, is_durable=False))
     command = ["/bin/sh", "-c", _SCRIPT, "sh", str(seconds), *_states(), *map(str, files)]

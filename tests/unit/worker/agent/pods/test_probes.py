@@ -250,7 +250,7 @@ async def test_container_that_a_backup_has_paused_is_not_probed(autojump_clock: 
         probes.follow({}, PodStatus(), nursery)
 
 
-async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path) -> None:
+async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path, monkeypatch) -> None:
     started, ended = trio.Event(), trio.Event()
 
     async def run(probe: Probe, container: Container, container_id: str) -> None:
@@ -261,12 +261,13 @@ async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path) -> None:
             ended.set()
 
     (group := tmp_path / f"libpod-{(container_id := 'a' * 64)}").mkdir()
+    monkeypatch.setattr(freezer, "find_writers", lambda _: [group / "freezer"])
     probed = container(liveness_probe=Probe(failure_threshold=1, timeout_seconds=3600, period_seconds=3600))
     probes = ContainerProbes(run, lambda *_: None, lambda *_: None)
     async with trio.open_nursery() as nursery:
         probes.follow({container_id: probed}, PodStatus(), nursery)
         await started.wait()
-        async with freezer.paused([group / "freezer"], tmp_path):
+        async with freezer.paused("/data", tmp_path):
             with trio.fail_after(60):
                 await ended.wait()
         assert not probes.totals[probed.name]["Liveness"].results

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import weakref
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -14,9 +15,11 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS
+from orchestr8.backup.restic.consistency import Guard, at_one_instant
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.util.programs import ProgramFailed
+from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
@@ -27,6 +30,10 @@ from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
 T = TypeVar("T")
 _THREADS = 4
+_CHANGES_TOO_FAST = (
+    "the source has no snapshots, and its files change faster than they can be copied: "
+    "move its claim to the class disk, or stop what writes to it"
+)
 
 
 class LinuxDisks:
@@ -80,19 +87,30 @@ class LinuxDisks:
         return await self._in_upkeep_thread(self._has_outdated_layout, volume)
 
     async def clone(self, request: volume_rpc.CloneRequest) -> FileNotes:
-        directories = self._directories
         async with self._clone_locks.setdefault(request.name, trio.Lock()):
-            if await self._in_thread(directories.exists, request.name):
+            if await self._in_thread(self._directories.exists, request.name):
                 return FileNotes()
             async with self.frozen(request.source, request.snapshot) as source:
-                staging = await self._in_thread(directories.new_files, request.name, request.layout)
-                try:
-                    left_out = await copy_files(Path(source.path), files_in(staging))
-                    await self._in_thread(directories.publish_new, request.name, staging)
-                except BaseException:
-                    with trio.CancelScope(shield=True):
-                        await self._in_thread(directories.discard, staging)
-                    raise
+                copy = functools.partial(self._copy, request, Path(source.path))
+                if source.is_snapshot:
+                    return await copy(nullcontext)
+                pause = functools.partial(freezer.paused, source.path, self._directories.root)
+                with volume_failures():
+                    left_out = await at_one_instant(source.path, copy, pause)
+        if left_out is None:
+            raise VolumeFailed(_CHANGES_TOO_FAST)
+        return left_out
+
+    async def _copy(self, request: volume_rpc.CloneRequest, source: Path, guard: Guard) -> FileNotes:
+        staging = await self._in_thread(self._directories.new_files, request.name, request.layout)
+        try:
+            async with guard():
+                left_out = await copy_files(source, files_in(staging))
+            await self._in_thread(self._directories.publish_new, request.name, staging)
+        except BaseException:
+            with trio.CancelScope(shield=True):
+                await self._in_thread(self._directories.discard, staging)
+            raise
         return left_out
 
     @asynccontextmanager
