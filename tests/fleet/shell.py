@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 
 from tests.cluster.cluster import BIN, Cluster
@@ -24,8 +23,9 @@ class Shell:
     def __call__(self, script: str, *, check: bool = True, quiet: bool = False) -> str:
         """Run a script that must succeed, and return its standard output."""
         host, started = self.host, time.monotonic()
-        env = {"PATH": f"{BIN}:{os.environ['PATH']}", "KUBECONFIG": str(self.cluster.kubeconfig), "COLUMNS": "1000"}
-        done = host.run(["bash", "-ec", script], check=False, env=env, cwd="/root", timeout_seconds=_HANG_SECONDS)
+        env = {"KUBECONFIG": str(self.cluster.kubeconfig), "COLUMNS": "1000"}
+        command = ["bash", "-ec", f'PATH="{BIN}:$PATH"\n{script}']
+        done = host.run(command, check=False, env=env, cwd="/root", timeout_seconds=_HANG_SECONDS)
         session = f"{host.name}# {script}  ({time.monotonic() - started:.0f} s)\n{done.stderr}{done.stdout}"
         assert not (check and done.returncode), f"exit code {done.returncode}\n{session}"
         if not quiet:
