@@ -29,8 +29,8 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
         if (directory := host_directory_of(claimed.volume)) is not None and node != storage.node_of(claimed.volume):
             yield Problem(
                 reason=WRITES_SUPERSEDED,
-                cause=f"node {node} has returned after a backup replaced its data. The writes between that backup and "
-                f"the outage are missing from the claim; unless that node lost its disk, they are in {directory.path}",
+                cause=f"node {node} has returned after a backup replaced its data. Unless it lost its disk, the writes "
+                f"between that backup and the outage are in {directory.path}, but they are missing from the claim",
                 hurts=claimed.subject,
                 remedy=f"orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-  # once you have copied what you need",
                 lasting=True,
