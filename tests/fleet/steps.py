@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from orchestr8.util.trees import remove_tree
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.fleet import reports
@@ -156,6 +157,7 @@ def lose_everything(fleet: Fleet) -> None:
     former = [each.name for each in cluster.workers]
     for each in {*cluster.masters, *cluster.workers}:
         each.power_off()
+        remove_tree(each.path_on_disk("/var/lib/orchestr8"))  # the other parts of a run need the space
     cluster.masters = cluster.workers = [host := cluster.lab[SPARE_HOST]]
     host.write("/root/key", fleet.recovery_key, 0o600)
     keys = " ".join(f"{name}={value}" for name, value in fleet.bucket.credentials.items())
