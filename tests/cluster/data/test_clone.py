@@ -52,7 +52,7 @@ def production(cluster, ingress, space, tmp_path):
         files["migrate.sql"] = "insert into migrations default values"
         repository.commit({name: text.encode() for name, text in files.items()})
         options = [f"--host={_HOST}", "--database=db", "--every=1h", "--previews=feature/*", "--max-previews=1"]
-        options += ["--branch=main"]
+        options += ["--branch=main", "--ephemeral-path=/var/lib/postgresql"]  # the base image's VOLUME
         command = '--release-command=psql -v ON_ERROR_STOP=1 -f /site/migrate.sql "$DATABASE_URL"'
         (webhook,) = re.findall(r"/orchestr8/v1/wake/\S+", here.run("deploy", repository.url, *options, command))
         yield here, repository, webhook
