@@ -82,7 +82,8 @@ AREAS = {
         "master/status/operation_checks.py",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/test_app_releases.py "
         "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
-        "cluster/test_app_releases.py cluster/test_released_applications.py cluster/data/test_updates.py fleet",
+        "cluster/test_app_releases.py cluster/test_released_applications.py cluster/test_released_data.py "
+        "cluster/data/test_updates.py fleet",
     ),
     "images": Area(
         "api/images cli/builds cli/verbs/image.py master/builds worker/agent/images",

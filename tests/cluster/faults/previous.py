@@ -37,6 +37,7 @@ BINARY_RELEASES = {
     "175e209e": BinaryRelease("0.1.20261226202820+g175e209e", LATEST_ARCHIVE),
     "961f5a10": BinaryRelease("0.1.20261229215934+g961f5a10", ARCHIVE.with_name("961f5a10.tar.xz")),
     "feb1bfb6": BinaryRelease("0.2.0+20261231231734.gfeb1bfb6", ARCHIVE.with_name("feb1bfb6.tar.xz")),
+    "e66592f1": BinaryRelease("0.3.0+20270104190104.ge66592f1", ARCHIVE.with_name("e66592f1.tar.xz")),
 }
 
 
