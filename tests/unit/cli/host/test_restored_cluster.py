@@ -35,9 +35,13 @@ def cluster_with(objects, copies=(), **more_routes):
     objects = {"namespaces": [{"metadata": {"name": "shop"}}], **objects}
     routes = {"clones": {"items": copies}, "states": {"built": {"isCurrent": True, "reason": "ImageMissing"}}}
     routes |= more_routes
+
+    def select(plural, namespace, fieldSelector="", **query):
+        return objects.get("restored" if fieldSelector == "reason=VolumeRestored" else plural, ())
+
     return SimpleNamespace(
         find=str,
-        list=lambda plural, namespace, **query: objects.get(plural, ()),
+        list=select,
         api=SimpleNamespace(get=lambda path: routes.get(path.rpartition("/")[2], {})),
     )
 
@@ -64,6 +68,16 @@ def test_copies_are_mentioned_but_not_awaited(slept, capsys, preview, words):
     objects = {"deployments": [DATABASE], "pods": [POD], "ingresses": [INGRESS], "loadedimages": [IMAGE], **LOST_VOLUME}
     restored_cluster.wait_until_serving(cluster_with(objects, [{"name": "shop", "preview": preview}]))
     assert not slept and words in " ".join(capsys.readouterr().out.split())
+
+
+def test_each_claim_is_listed_with_its_last_restore(slept, capsys):
+    events = [
+        {"involvedObject": {"name": "pv"}, "lastTimestamp": f"2027-01-0{day}", "message": f"restored backup {day}"}
+        for day in (2, 1)
+    ]
+    volume = VOLUME | {"metadata": {"name": "pv"}}
+    restored_cluster.wait_until_serving(cluster_with({"persistentvolumes": [volume], "restored": events}))
+    assert capsys.readouterr().out.startswith("claim shop/data: restored backup 2\nthe restore is complete")
 
 
 @pytest.mark.parametrize("reason", ["Unsupported", "Excluded"])
