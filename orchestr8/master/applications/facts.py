@@ -21,7 +21,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 
-_CANNOT_INSPECT = "this needs a worker that is ready, and permission and quota to create one more pod"
+_CANNOT_INSPECT = "this needs a worker that is ready, and permission to create pods"
 _PLAIN_HTTP = ("HTTP response to HTTPS", "does not look like a TLS handshake")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from typing import NamedTuple
 
 import msgspec
@@ -17,6 +18,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DOCKER_FEATURE
 from orchestr8.applications.objects import Document
 from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.store.view import View
@@ -89,10 +91,16 @@ async def inspect_images(session: ReleaseSession, requests: Iterable[Inspection]
 
 
 async def _create_pod(session: ReleaseSession, requests: list[Inspection], spec: Document) -> str:
-    """Return the name of the new pod, or "" if the requester may not create it."""
-    for pod in inspection_pods([(each.image, each.policy) for each in requests], {}, spec, requests[0].place.mode):
+    """Return the name of the new pod, or "" if the requester may not create it.
+
+    A full quota must not prevent a release that needs no further pod. The alternative is exempt, because it is tiny.
+    """
+    pods = inspection_pods([(each.image, each.policy) for each in requests], {}, spec, requests[0].place.mode)
+    deps, owner = replace(session.deps, charges_new_objects=False), session.run.operation.obj.metadata.uid
+    exempt = RequesterApi(deps, session.identity, session.namespace, owner)
+    for api, pod in zip((session, exempt), pods, strict=True):
         try:
-            return str((await session.write(session.owned(pod)))["metadata"]["name"])
+            return str((await api.write(session.owned(pod)))["metadata"]["name"])
         except RequestRejected as error:
             if error.status != 403:
                 raise

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 import trio
 
 from orchestr8.api.application import API_VERSION
@@ -141,12 +140,18 @@ async def test_an_update_of_a_project_waits_for_a_deploy_to_claim_a_new_volume(t
         assert list(mounts(cluster, "web")) == ["/data"]
 
 
-@pytest.mark.parametrize("obstacle", ["cordon w1 w2", "create quota small --hard pods=1"])
-async def test_a_new_image_that_cannot_be_inspected_is_refused(tmp_path, autojump_clock, obstacle):
+async def test_a_full_quota_does_not_prevent_the_inspection(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1", volumes=("/data",)))
+        await cluster.run("create quota small --hard pods=1")
+        await cluster.run(deploy(cluster, "v2", volumes=("/data", "/uploads")))
+        assert served(cluster) == ["v2"] and sorted(mounts(cluster)) == ["/data", "/uploads"]
+
+
+async def test_a_new_image_that_cannot_be_inspected_is_refused(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.run(first := deploy(cluster, "v1"))
-        await cluster.run(obstacle)
-        await trio.sleep(5)  # the quota counts its pods
+        await cluster.run("cordon w1 w2")
         assert "cannot be inspected for a VOLUME" in await cluster.fail(deploy(cluster, "v2", volumes=("/data",)))
         await cluster.run(first)
         assert served(cluster) == ["v1"]

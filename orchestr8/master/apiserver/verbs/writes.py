@@ -113,7 +113,7 @@ async def create(
             namespace = (_namespace(view, target),) if target.namespace else ()
             obj = await _maybe_await(admit(view))
             charge = partial(_charged_objects, target, None, obj)
-            charged = charge(view)
+            charged = charge(view) if deps.charges_new_objects else ()
         except Orchestr8Error as error:
             if is_current or isinstance(error, _NON_RETRYABLE):
                 raise
