@@ -173,7 +173,7 @@ class ApiDeps(FeatureDeps):
     - ``store_metrics_fn`` returns the metrics of the store and its backups, and ``usage_fn`` each node's usage.
     - ``volume_series_fn`` returns the metrics of claims, given the cluster's problems.
     - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
-    - ``charges_new_objects`` is unset only to create a pod that runs nothing, for which a quota need not have room.
+    - ``charges_new_objects`` is unset only to create a pod that runs nothing, which is exempt from quotas.
     - ``connections`` holds the idle connections to webhooks and aggregated API servers.
     - ``routes`` serve /orchestr8/v1/NAME (own_routes.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
