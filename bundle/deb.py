@@ -17,7 +17,7 @@ from bundle.downloads import DEBIAN_ARCHITECTURES
 from orchestr8.cli.host.packages import PRESET, PRESET_FILE
 from orchestr8.cli.main import main
 from orchestr8.cli.shell import man_pages
-from orchestr8.cli.verbs import completion
+from orchestr8.cli.shell.command import completion_script
 from orchestr8.distributions.table import DEBIAN
 from orchestr8.release import tree
 from orchestr8.release.archive import compressed
@@ -85,7 +85,7 @@ def write(directory: Path, release: Release, built_at: int) -> Path:
 
 def _shared_files() -> dict[str, bytes]:
     """Return the files under /usr/share, in the locations and formats that Debian expects."""
-    scripts = {path: completion.script(main, shell).encode() for shell, path in _SCRIPTS.items()}
+    scripts = {path: completion_script(main, shell).encode() for shell, path in _SCRIPTS.items()}
     pages = {f"man/man1/{name}.gz": compressed(text.encode()) for name, text in man_pages.pages(main).items()}
     changelog = compressed((SOURCE / "CHANGELOG.md").read_bytes())
     return {"doc/orchestr8/copyright": _COPYRIGHT.encode(), "doc/orchestr8/changelog.gz": changelog, **scripts, **pages}

@@ -7,10 +7,8 @@ found. The masters' current addresses are cached too, so that a kubeconfig keeps
 from __future__ import annotations
 
 import builtins
-import functools
 import json
 import re
-import sys
 import time
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -19,25 +17,22 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
-import click
-
 from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import CHECK_FAILED, DENIED, Failure, reporting_errors
-from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
+from orchestr8.cli.failures import Failure
 from orchestr8.cli.transport.http import ApiClient, StaleAnswer
 from orchestr8.client import access, resources
 from orchestr8.client.access import Access
 from orchestr8.client.resources import Catalogue, Resource, with_query
-from orchestr8.errors import BadRequest, Orchestr8Error, Unauthenticated
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.util.atomic_files import replace_file
 from orchestr8.util.names import host_port
 
+MASTERS_PATH = "/orchestr8/v1/masters"
 _DISCOVERY_SECONDS = 600
 _LAST_SERVER_SECONDS = 60
 _LOCALHOST = "127.0.0.1"
 _PAGE_SIZE = 500
-F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "": 1}
 _DURATION_PART = r"(\d++\.?\d*+|\.\d++)([smhd]|\Z)"
@@ -232,7 +227,7 @@ class Cluster:
     def _cache_servers(self) -> None:
         """Cache the masters' current addresses. A user who may not list them keeps using the kubeconfig's."""
         try:
-            masters = self.api.get("/orchestr8/v1/masters").get("masters") or ()
+            masters = self.api.get(MASTERS_PATH).get("masters") or ()
         except Orchestr8Error:
             return
         servers = self._api_urls(joined_masters(masters))
@@ -274,90 +269,6 @@ def _write_cache(cache: Path, documents: Any) -> None:
         replace_file(cache, json.dumps(documents).encode(), 0o600, is_durable=False)
     except OSError:
         return
-
-
-# -- options ----------------------------------------------------------------------------------------------
-
-
-def with_cluster(command: F) -> F:
-    """Add the cluster options to a command and pass an open Cluster as its first argument.
-
-    API errors are printed and set the exit code.
-    """
-
-    @with_cluster_opener
-    @functools.wraps(command)
-    def run(open_cluster: Callable[[], Cluster], *args: Any, **options: Any) -> Any:
-        with reporting_errors():
-            cluster = open_cluster()
-            try:
-                result = command(cluster, *args, **options)
-                print_page_address(cluster)
-                return result
-            except Unauthenticated as error:
-                if cluster.login_hint:
-                    raise Failure(error.message, cluster.login_hint, DENIED) from error
-                raise
-            except SystemExit as exit_request:
-                if exit_request.code == CHECK_FAILED:  # a failed check is still a result that has a dashboard page
-                    print_page_address(cluster)
-                raise
-            finally:
-                cluster.close()
-
-    return run  # type: ignore[return-value]
-
-
-def print_page_address(cluster: Cluster) -> None:
-    """Print the dashboard link for the current command, if it has one and stdout is a terminal."""
-    if sys.stdout.isatty():
-        from orchestr8.cli.display import dashboard_pages  # imported late: scripts never need it
-
-        context = click.get_current_context()
-        applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
-        address = dashboard_pages.address_of(
-            context, cluster.external_server(), cluster.namespace, cluster.find, applied
-        )
-        if address and dashboard_pages.is_human_readable(context):
-            echo(f"\nIn the dashboard: {address}")
-
-
-def with_cluster_opener(command: F) -> F:
-    """Like ``with_cluster``, but pass a function that opens the Cluster, for commands that may not need one."""
-
-    @with_cluster_options()
-    @functools.wraps(command)
-    def run(*args: Any, **options: Any) -> Any:
-        return command(
-            open_chosen_cluster,
-            *args,
-            **{name: value for name, value in options.items() if name not in CLUSTER_OPTIONS},
-        )
-
-    return run  # type: ignore[return-value]
-
-
-def open_chosen_cluster() -> Cluster:
-    """Open the cluster that the options select, whether they come before or after the command."""
-    kubeconfig, context, namespace, user, groups = map(
-        option_value, ("kubeconfig", "context", "namespace", "user", "groups")
-    )
-    return Cluster(access.kubeconfig_paths(kubeconfig), context, namespace, user, groups or ())
-
-
-def with_stale_option(command: F) -> F:
-    """Add --stale to a read-only command. Apply this decorator below ``with_cluster``."""
-
-    @click.option(
-        "--stale", is_flag=True, help="Read any master's local copy, which may be out of date, and print its age."
-    )
-    @functools.wraps(command)
-    def run(cluster: Cluster, *args: Any, stale: bool, **options: Any) -> Any:
-        if stale:
-            cluster.read_stale()
-        return command(cluster, *args, **options)
-
-    return run  # type: ignore[return-value]
 
 
 def stale_heading(response: StaleAnswer) -> str:

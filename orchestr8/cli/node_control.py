@@ -6,13 +6,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster
 from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.errors import DeadlineExceeded, Unavailable
 
-MASTERS_PATH = "/orchestr8/v1/masters"
 RECONNECT_SECONDS = 60.0
 _SHORTEST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.1, 0.5
 

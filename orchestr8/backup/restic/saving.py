@@ -17,10 +17,7 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
 from orchestr8.backup.restic.consistency import Guard
 from orchestr8.backup.restic.messages import BackupRecord
-from orchestr8.backup.restic.output import (
-    ResticFailed,
-    parse_message,
-)
+from orchestr8.backup.restic.output import ResticFailed, parse_message
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation
 from orchestr8.backup.restic.snapshots import Snapshot, Summary

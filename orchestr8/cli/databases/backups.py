@@ -7,16 +7,18 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.databases.lookup import DATABASES_PATH, find_database
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.options import output_option, yes_option
 from orchestr8.cli.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.backups import warn_of_damage
-from orchestr8.cli.volumes.common import claim_path, run_with_progress
+from orchestr8.cli.volumes.common import claim_path
 from orchestr8.cli.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.sizes import format_size

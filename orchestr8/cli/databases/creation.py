@@ -11,7 +11,7 @@ from orchestr8.applications.databases.objects import DatabaseRequest, check_requ
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.cli.app_releases import find_releasing_master, preview_release, run_release
+from orchestr8.cli.app_releases import preview_release, run_release
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.deleted_data import IGNORE, release_asking_about_data
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
@@ -20,6 +20,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.releases import find_releasing_master
 from orchestr8.errors import Invalid
 from orchestr8.manifests.export import as_manifest
 

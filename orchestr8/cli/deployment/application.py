@@ -13,7 +13,7 @@ from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Doc
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.release_request import ReleaseRequest, check_request
 from orchestr8.applications.update import object_names
-from orchestr8.cli.app_releases import find_releasing_master, preview_release, run_release
+from orchestr8.cli.app_releases import preview_release, run_release
 from orchestr8.cli.builds.images import BuildRequest, build_image, prepare_image
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.deployment.branch import warn_if_following
@@ -27,6 +27,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.applications import APPLICATIONS, LiveApplication, find_application
 from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.releases import find_releasing_master
 from orchestr8.errors import Invalid
 from orchestr8.manifests.export import as_manifest
 

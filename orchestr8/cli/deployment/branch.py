@@ -13,12 +13,12 @@ import msgspec
 from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.api.operation import CANCELLED
 from orchestr8.applications.git_release import FollowRequest, SecretKey
-from orchestr8.cli.app_releases import RELEASES_PATH, print_release
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.applications import list_applications
+from orchestr8.cli.objects.releases import RELEASES_PATH, print_release
 from orchestr8.cli.sources import Source, find_source, wait_for_answer, webhook_url
 from orchestr8.errors import Orchestr8Error
 from orchestr8.util.terminal_text import sanitized

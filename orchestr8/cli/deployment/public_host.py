@@ -9,13 +9,13 @@ from collections.abc import Mapping
 from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
 from orchestr8.applications.objects import Document
 from orchestr8.applications.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY, WAKE_PATH, public_ingress
-from orchestr8.cli.app_releases import find_releasing_master
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import reference, write_objects
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.releases import find_releasing_master
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import NotFound
 

@@ -16,6 +16,7 @@ from urllib.parse import quote
 import click
 from click.core import ParameterSource
 
+from orchestr8.cli.cluster import MASTERS_PATH
 from orchestr8.errors import ConfigError, NotFound, Orchestr8Error, Unavailable
 
 if TYPE_CHECKING:
@@ -180,7 +181,7 @@ def _current_members(settings: MasterSettings) -> dict[str, str]:
 
     try:
         with _api(settings) as api:
-            masters = api.get("/orchestr8/v1/masters")["masters"]
+            masters = api.get(MASTERS_PATH)["masters"]
     except Orchestr8Error:
         return {}
     return {each["name"]: each["address"] for each in joined_masters(masters)}

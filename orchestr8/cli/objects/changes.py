@@ -7,9 +7,10 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, F, ResourceRef
+from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.options import F
 from orchestr8.cli.transport.http import JSON, MERGE
 from orchestr8.client.resources import with_query
 from orchestr8.errors import Conflict

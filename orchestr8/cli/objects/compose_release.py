@@ -13,7 +13,7 @@ from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.cli.app_releases import PREVIEW_INLINE_BYTES, find_releasing_master, preview_release, unfinished_releases
+from orchestr8.cli.app_releases import PREVIEW_INLINE_BYTES, preview_release
 from orchestr8.cli.builds.compose import service_builds
 from orchestr8.cli.builds.images import ImageBuild
 from orchestr8.cli.builds.request import BuildRequest
@@ -24,7 +24,8 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
-from orchestr8.cli.volumes.common import operation_path, run_with_progress
+from orchestr8.cli.objects.progress import operation_path, run_with_progress
+from orchestr8.cli.objects.releases import find_releasing_master, unfinished_releases
 from orchestr8.compose.bind_sources import BindSources, RecordedBinds, local_kinds
 from orchestr8.compose.bundle import pack
 from orchestr8.compose.objects import object_name

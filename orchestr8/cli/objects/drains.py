@@ -17,9 +17,9 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.evictions import PodRemoval, pods_to_remove, print_forecast, select_node_pods
 from orchestr8.cli.objects.operations import DRAIN_RECONNECT_SECONDS, DRAINS_PATH, cancel_operation, resolve_drains
+from orchestr8.cli.objects.progress import operation_path, run_with_progress
 from orchestr8.cli.objects.volume_copies import CopyWaiter
 from orchestr8.cli.transport.http import MERGE
-from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
 

@@ -9,7 +9,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import BadRequest

@@ -9,12 +9,13 @@ import click
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
 from orchestr8.api.operation import PLURAL
-from orchestr8.cli.app_releases import print_site, resolve_releases
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.cli.objects.progress import RECONNECT_LIMIT_SECONDS, operation_path, run_with_progress
+from orchestr8.cli.objects.releases import print_site, resolve_releases
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.common import RECONNECT_LIMIT_SECONDS, operation_path, run_with_progress
 from orchestr8.errors import Conflict, Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 

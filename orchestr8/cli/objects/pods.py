@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterator
 from typing import Any
 
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import DEFAULT_CONTAINER
-from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.rollouts import revision_number
+from orchestr8.cli.options import F
+from orchestr8.cli.verbs.completion import complete_from_cluster
 from orchestr8.errors import BadRequest, DeadlineExceeded, Forbidden, NotFound
 
 Pod = dict[str, Any]
@@ -218,3 +221,16 @@ def _status(pod: Pod, container: str) -> dict[str, Any]:
     status = pod.get("status") or {}
     statuses = (each for field in _STATUSES for each in status.get(field) or ())
     return next((each for each in statuses if each["name"] == container), {})
+
+
+def complete_containers(context: click.Context, _: click.Parameter, incomplete: str) -> list[str]:
+    """Complete a container name of the pod or workload in the ``what`` parameter."""
+
+    def containers(cluster: Cluster) -> Iterator[str]:
+        # click does not assign the arguments while an option is still missing its value.
+        what = context.params.get("what") or next(iter(context.args), None)
+        for pod in find_pods(cluster, what)[0][:1] if what and isinstance(what, str) else ():
+            for field in ("containers", "initContainers", "ephemeralContainers"):
+                yield from (each["name"] for each in pod["spec"].get(field) or ())
+
+    return complete_from_cluster(context, incomplete, containers)

@@ -11,8 +11,8 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.history import Document, local_time, request_history
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.times import format_time
-from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.util.terminal_text import sanitized
 
 

@@ -6,12 +6,12 @@ import contextlib
 
 from orchestr8.api import operation
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, is_up_to_date
-from orchestr8.cli.app_releases import print_release
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.applications import read_application
+from orchestr8.cli.objects.releases import print_release
 from orchestr8.cli.objects.rollouts import PodProblemFinder, rollout_progress, with_problem
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized

@@ -8,8 +8,9 @@ from typing import Any, NamedTuple
 
 import click
 
-from orchestr8.cli.cluster import Cluster, F, ResourceRef
+from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.objects import files
+from orchestr8.cli.options import F
 from orchestr8.errors import BadRequest, NotFound
 
 Document = dict[str, Any]

@@ -14,8 +14,9 @@ from typing import NoReturn
 import click
 from click.shell_completion import BashComplete, CompletionItem, FishComplete, ShellComplete, ZshComplete
 
+from orchestr8.cli.objects.pods import complete_containers
+from orchestr8.cli.shell.command import PROGRAM, VARIABLE
 from orchestr8.cli.verbs import completion
-from orchestr8.cli.verbs.completion import PROGRAM, VARIABLE
 
 _ANSWER_SECONDS = 5  # the shell blocks the keyboard while it waits
 # The shell inserts a completion unquoted, and the names of some kinds may contain any character.
@@ -23,7 +24,7 @@ _PLAIN_WORD = re.compile(r"[\w.:@/+=-]+", re.ASCII)
 _BY_NAME: dict[str, completion.Complete] = {
     "--namespace": completion.complete_names("namespaces"),
     "--context": completion.complete_contexts,
-    "--container": completion.complete_containers,
+    "--container": complete_containers,
 }
 
 
@@ -112,7 +113,7 @@ def _default_completion(parameter: click.Parameter) -> Callable[[click.Context, 
     if placeholders == {"NODE"}:
         complete = completion.complete_names("nodes")
     elif placeholders == {"CONTAINER"}:
-        complete = completion.complete_containers
+        complete = complete_containers
     if complete is None:
         return None
     return lambda context, incomplete: [CompletionItem(word) for word in complete(context, parameter, incomplete)]

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from orchestr8.cli.shell import man_pages
-from orchestr8.cli.verbs import completion
+from orchestr8.cli.shell.command import completion_script
 from orchestr8.release.versions import create_readable_directory
 
 PAGES = "usr/local/share/man/man1"
@@ -21,7 +21,7 @@ SCRIPTS = {
 def place(root: Path = Path("/")) -> list[Path]:
     """Write this version's files, replacing those of earlier versions, and return their paths. Raises OSError."""
     command = click.get_current_context().find_root().command
-    files = {root / path: completion.script(command, shell) for shell, path in SCRIPTS.items()}
+    files = {root / path: completion_script(command, shell) for shell, path in SCRIPTS.items()}
     files |= {root / PAGES / name: text for name, text in man_pages.pages(command).items()}
     remove(root)
     for path, text in files.items():

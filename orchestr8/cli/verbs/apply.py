@@ -14,7 +14,8 @@ import click
 
 from orchestr8.api.apply.last_applied import KUBECTL, LAST_APPLIED, with_last_applied
 from orchestr8.api.apply.server_side import user_content
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects import files, rollouts

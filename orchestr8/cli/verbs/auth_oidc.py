@@ -10,7 +10,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
 from orchestr8.cli.display.wrapping import echo

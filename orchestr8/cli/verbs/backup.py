@@ -15,11 +15,11 @@ from typing import Any
 import click
 
 from orchestr8.cli.backup_operations import run_operation
-from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster
+from orchestr8.cli.cluster_options import with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
-from orchestr8.cli.node_control import MASTERS_PATH
 from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.options import output_option, yes_option
 from orchestr8.cli.verbs import backup_target

@@ -13,7 +13,8 @@ from typing import Any
 import click
 
 from orchestr8.cli.backup_operations import run_operation
-from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure, reporting_errors

@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.transport.http import MERGE
 

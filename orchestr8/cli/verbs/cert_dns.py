@@ -10,7 +10,8 @@ from typing import Any
 import click
 
 from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure

@@ -9,12 +9,13 @@ from urllib.parse import quote
 import click
 
 from orchestr8.api.well_known import ISOLATION_POLICY
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.times import AT_HELP, format_time, parse_time
-from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 

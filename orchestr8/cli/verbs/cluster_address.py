@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, TIMED_OUT, Failure
@@ -166,7 +167,7 @@ def _write_settings(cluster: Cluster, before: _Settings, after: _Settings, *, dr
 
 
 def _connected_masters(cluster: Cluster) -> list[dict[str, Any]]:
-    return [each for each in cluster.api.get("/orchestr8/v1/masters")["masters"] if each["connected"]]
+    return [each for each in cluster.api.get(MASTERS_PATH)["masters"] if each["connected"]]
 
 
 def _bypass_floating_address(cluster: Cluster, settings: _Settings) -> None:

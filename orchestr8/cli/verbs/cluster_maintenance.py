@@ -8,7 +8,8 @@ import click
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainRules
 from orchestr8.api.operation import operation_command
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure

@@ -1,4 +1,4 @@
-"""The `completion` command, and completion functions for kinds and object names."""
+"""Tab completion of arguments: kinds, and the names of objects, masters and contexts."""
 
 from __future__ import annotations
 
@@ -7,53 +7,15 @@ from collections.abc import Callable, Iterable, Iterator
 
 import click
 
-from orchestr8.cli.cluster import Cluster, open_chosen_cluster
-from orchestr8.cli.objects.pods import find_pods
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster
+from orchestr8.cli.cluster_options import open_chosen_cluster
 from orchestr8.cli.options import option_value
 from orchestr8.client import access
 from orchestr8.client.resources import TABLE_ACCEPT, Resource, with_query
 from orchestr8.errors import Orchestr8Error
 
-PROGRAM = "orchestr8"
-VARIABLE = "_ORCHESTR8_COMPLETE"  # set by the shell to request completions; handled in cli/shell/completion.py
-
 _MAX_NAMES = 500
 Complete = Callable[[click.Context, click.Parameter, str], list[str]]
-
-
-@click.command(
-    epilog="""\b
-Examples:
-  # Enable completion in the current bash
-  source <(orchestr8 completion bash)
-  # Install it for bash
-  orchestr8 completion bash > ~/.local/share/bash-completion/completions/orchestr8
-  # Install it for zsh
-  orchestr8 completion zsh > "${fpath[1]}/_orchestr8"
-  # Install it for fish
-  orchestr8 completion fish > ~/.config/fish/completions/orchestr8.fish
-"""
-)
-@click.argument("shell", type=click.Choice(("bash", "zsh", "fish")))
-@click.pass_context
-def completion(ctx: click.Context, shell: str) -> None:
-    """Print the completion script for your shell.
-
-    `orchestr8 install` and the .deb package install it for all users.
-    """
-    click.echo(script(ctx.find_root().command, shell))
-
-
-def script(root: click.Command, shell: str) -> str:
-    # imported late: most commands load this module
-    from click.shell_completion import ShellComplete, get_completion_class
-
-    script_class = get_completion_class(shell)
-    assert script_class is not None
-    # BashComplete.source() checks the version of bash, which may not be installed on this host.
-    text = ShellComplete.source(script_class(root, {}, PROGRAM, VARIABLE))
-    # When autoloaded from zsh's fpath, click's script only completes during loading and ignores the second Tab.
-    return text.replace("$zsh_eval_context[-1] == loadautofunc", f"$funcstack[1] == _{PROGRAM}")
 
 
 def complete_names(kind: str = "") -> Complete:
@@ -62,29 +24,18 @@ def complete_names(kind: str = "") -> Complete:
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
         value = context.params.get(parameter.name or "") or ()
         before = value if isinstance(value, tuple) else ()
-        return _matching(context, incomplete, lambda cluster: _candidates(cluster, kind, before, incomplete))
+        return complete_from_cluster(
+            context, incomplete, lambda cluster: _candidates(cluster, kind, before, incomplete)
+        )
 
     return complete
 
 
-def complete_containers(context: click.Context, _: click.Parameter, incomplete: str) -> list[str]:
-    """Complete a container name of the pod or workload in the ``what`` parameter."""
-
-    def containers(cluster: Cluster) -> Iterator[str]:
-        # click does not assign the arguments while an option is still missing its value.
-        what = context.params.get("what") or next(iter(context.args), None)
-        for pod in find_pods(cluster, what)[0][:1] if what and isinstance(what, str) else ():
-            for field in ("containers", "initContainers", "ephemeralContainers"):
-                yield from (each["name"] for each in pod["spec"].get(field) or ())
-
-    return _matching(context, incomplete, containers)
-
-
 def complete_masters(context: click.Context, _: click.Parameter, incomplete: str) -> list[str]:
     def masters(cluster: Cluster) -> Iterator[str]:
-        return (each["name"] for each in cluster.api.get("/orchestr8/v1/masters").get("masters") or ())
+        return (each["name"] for each in cluster.api.get(MASTERS_PATH).get("masters") or ())
 
-    return _matching(context, incomplete, masters)
+    return complete_from_cluster(context, incomplete, masters)
 
 
 def complete_contexts(context: click.Context, _: click.Parameter, incomplete: str) -> list[str]:
@@ -94,7 +45,9 @@ def complete_contexts(context: click.Context, _: click.Parameter, incomplete: st
     return []
 
 
-def _matching(context: click.Context, incomplete: str, words: Callable[[Cluster], Iterable[str]]) -> list[str]:
+def complete_from_cluster(
+    context: click.Context, incomplete: str, words: Callable[[Cluster], Iterable[str]]
+) -> list[str]:
     """Return the candidates that match ``incomplete``. Errors are suppressed because the user is typing."""
     with context.scope(cleanup=False), contextlib.suppress(Orchestr8Error, click.ClickException, OSError):
         with contextlib.closing(open_chosen_cluster()) as cluster:

@@ -16,7 +16,8 @@ from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.app_releases import run_release
 from orchestr8.cli.builds.compose import build_request, services_without_image
-from orchestr8.cli.cluster import Cluster, F, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.deployment.branch import warn_if_following
 from orchestr8.cli.deployment.deleted_data import IGNORE, deleted_data_option, release_asking_about_data
 from orchestr8.cli.display import output
@@ -25,7 +26,7 @@ from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ProjectObjects
 from orchestr8.cli.objects.compose_release import cancel_releases, prepare_release, project_release, show_preview
 from orchestr8.cli.objects.compose_status import require_services, service_containers, show_pods
-from orchestr8.cli.options import ignored_yes_option, option_value, with_cluster_options
+from orchestr8.cli.options import F, ignored_yes_option, option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter

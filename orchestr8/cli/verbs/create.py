@@ -8,7 +8,8 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, print_page_address, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import print_page_address, with_cluster, with_cluster_opener
 from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options

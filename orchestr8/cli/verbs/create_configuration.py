@@ -13,11 +13,11 @@ from typing import Any
 import click
 
 from orchestr8.api.well_known import DOCKER_CONFIG_JSON_SECRET, TLS_SECRET
-from orchestr8.cli.cluster import Cluster, F
+from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.files import read_bytes
 from orchestr8.cli.objects.new_objects import Document, creates, split_values
-from orchestr8.cli.options import parse_pairs
+from orchestr8.cli.options import F, parse_pairs
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
 

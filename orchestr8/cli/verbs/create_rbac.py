@@ -6,10 +6,11 @@ import sys
 
 import click
 
-from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
 from orchestr8.cli.objects.new_objects import Document, creates, split_values
-from orchestr8.cli.options import parse_map
+from orchestr8.cli.options import F, parse_map
 from orchestr8.errors import BadRequest
 
 _GROUP = "rbac.authorization.k8s.io"

@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from orchestr8 import limits
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.dashboard_urls import object_page, page_address

@@ -18,7 +18,8 @@ from orchestr8.applications.databases.objects import (
     Database,
     DatabaseRequest,
 )
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.databases import backups
 from orchestr8.cli.databases.creation import create_database
 from orchestr8.cli.databases.dumps import DumpTransfer
@@ -28,13 +29,13 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.objects.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.options import ignored_yes_option, output_option, yes_option
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.delete import wait_for_deletion
 from orchestr8.cli.verbs.exec import attach_terminal, exec_path
-from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.errors import Forbidden, NotFound
 

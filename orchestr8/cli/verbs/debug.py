@@ -11,7 +11,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.pods import Pod, wait_started
 from orchestr8.cli.options import parse_pairs

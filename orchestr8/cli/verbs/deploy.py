@@ -21,7 +21,8 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
 from orchestr8.cli.builds.secrets import build_secret_files, read_build_secrets
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.databases.lookup import database_variables
 from orchestr8.cli.deployment.application import deploy_application
 from orchestr8.cli.deployment.branch import check_not_duplicate, follow_branch, is_git_url, parse_secret_keys

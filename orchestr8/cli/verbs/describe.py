@@ -14,7 +14,8 @@ import click
 
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.machinery.conditions import document_is_ready
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster, with_stale_option
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.rollouts import schedule_summary
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options

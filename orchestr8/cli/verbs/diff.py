@@ -11,7 +11,8 @@ from typing import Any
 import click
 
 from orchestr8.api.apply.last_applied import LAST_APPLIED
-from orchestr8.cli.cluster import Cluster, ResourceRef, print_page_address, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import print_page_address, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.objects import files, history

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 import click
 import msgspec
 
-from orchestr8.cli.cluster import Cluster, print_page_address, with_cluster_opener
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import print_page_address, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.problem_list import print_problems

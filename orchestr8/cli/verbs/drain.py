@@ -9,7 +9,8 @@ import click
 
 from orchestr8.api.cluster.drain import DrainParameters
 from orchestr8.api.well_known import BY_USER, CORDONED_BY
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.failures import UNREACHABLE, Failure
 from orchestr8.cli.objects import drains
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options

@@ -15,7 +15,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.pods import Pod, container_named, find_pod, with_pod_timeout_option
 from orchestr8.cli.transport.websocket import RESIZE, STATUS, STDERR, STDIN, STDOUT, Channels

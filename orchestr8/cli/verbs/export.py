@@ -15,7 +15,8 @@ import click
 
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import LOCAL_CLASS
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.application_export import application_objects

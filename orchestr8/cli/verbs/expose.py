@@ -9,7 +9,8 @@ import click
 
 from orchestr8.applications.hosts import HostChange, host_warnings, main_host, updated_ingress
 from orchestr8.applications.objects import APPLICATION_LABEL, USE_CLUSTER_CA, https_ingress
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.deployment.hosts import checked_sites, parse_hosts, redirect_option
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
 from orchestr8.cli.deployment.site import wait_for_sites

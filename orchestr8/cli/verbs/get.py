@@ -9,7 +9,8 @@ from typing import Any, TypeVar
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster, with_stale_option
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType, parse_path
 from orchestr8.cli.failures import NOT_FOUND, Failure

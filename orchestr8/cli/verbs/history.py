@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, F, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
@@ -20,7 +21,7 @@ from orchestr8.cli.objects.history import (
     request_history,
     warn_if_incomplete,
 )
-from orchestr8.cli.options import yes_option
+from orchestr8.cli.options import F, yes_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 from orchestr8.util.terminal_text import sanitized

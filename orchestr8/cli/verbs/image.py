@@ -24,7 +24,8 @@ from orchestr8.cli.builds.distribution import (
     wait_for_nodes,
 )
 from orchestr8.cli.builds.images import BuildRequest, build_image
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure

@@ -21,7 +21,8 @@ from orchestr8.api.custom.kind import CustomKind, kinds_of
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.validation.newer_rules import established_errors
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure

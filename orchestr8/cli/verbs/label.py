@@ -7,7 +7,8 @@ from typing import Any
 import click
 
 from orchestr8.api.well_known import CHANGE_CAUSE
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.options import KeyValueChanges, parse_changes

@@ -12,7 +12,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.login.token_cache import CREDENTIAL_OPTION, TokenCache

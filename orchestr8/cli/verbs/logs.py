@@ -11,7 +11,8 @@ import click
 
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, split_lines, with_cluster, with_stale_option
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, split_lines
+from orchestr8.cli.cluster_options import with_cluster, with_stale_option
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure, failure
 from orchestr8.cli.objects.merged_logs import open_merged, print_merged

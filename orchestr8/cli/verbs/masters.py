@@ -12,12 +12,13 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_duration
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.node_control import MASTERS_PATH, remove_master
+from orchestr8.cli.node_control import remove_master
 from orchestr8.cli.options import ignored_yes_option, output_option
 from orchestr8.cli.verbs.completion import complete_masters
 from orchestr8.util.names import with_port

@@ -17,7 +17,8 @@ from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.unprotected_data import unprotected_in
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import node_control
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.wrapping import echo

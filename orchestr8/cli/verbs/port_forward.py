@@ -9,7 +9,8 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.objects.pods import Pod, find_pod, port_number, with_pod_timeout_option
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels

@@ -8,7 +8,8 @@ import click
 
 from orchestr8.api.operation import REWIND_POINT_PREFIX
 from orchestr8.cli import revision_picker
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.rewind import print_timeline, rewind
 from orchestr8.cli.objects.selection import SelectionOptions

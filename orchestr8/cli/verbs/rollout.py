@@ -11,13 +11,14 @@ import click
 from orchestr8.api.well_known import RESTARTED_AT
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
-from orchestr8.cli.app_releases import check_no_release
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.objects import operations
 from orchestr8.cli.objects.applications import all_workloads, main_workload
 from orchestr8.cli.objects.project_rollback import check_other_services, project_among, roll_back_project
+from orchestr8.cli.objects.releases import check_no_release
 from orchestr8.cli.objects.rollout_waits import wait_for_application, wait_for_followers, wait_rolled_out
 from orchestr8.cli.objects.rollouts import (
     KINDS,

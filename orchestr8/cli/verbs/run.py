@@ -9,7 +9,8 @@ import click
 
 from orchestr8.applications.followers import VOLUME_ANNOTATIONS, derived_template
 from orchestr8.applications.objects import annotations_of
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.dashboard_pages import is_human_readable
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options

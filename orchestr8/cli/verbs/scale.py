@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.output import print_warnings
 from orchestr8.cli.objects.applications import main_workload
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options

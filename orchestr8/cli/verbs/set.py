@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.pods import pod_spec_of, pod_spec_path
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options

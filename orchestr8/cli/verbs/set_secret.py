@@ -13,7 +13,8 @@ import click
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.objects import APPLICATION_LABEL, Document
 from orchestr8.applications.variables import variable_references, variable_sources
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.env_files import read_env_files

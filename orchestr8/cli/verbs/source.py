@@ -6,7 +6,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.deployment.branch import print_newest_release
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo

@@ -10,7 +10,8 @@ import click
 
 from orchestr8 import __version__
 from orchestr8.api.storage.unprotected_data import unprotected_in
-from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.problem_list import print_reported_problems

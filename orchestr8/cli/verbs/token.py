@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 import click
 
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import MASTERS_PATH, Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_duration
 from orchestr8.cli.display.wrapping import echo
@@ -106,7 +107,7 @@ def rpc_address(cluster: Cluster) -> str:
     url = urlsplit(cluster.api.server)
     if url.hostname not in _LOCAL:
         return f"{url.netloc.removesuffix(f':{url.port}')}:{_RPC_PORT}"
-    response = cluster.api.get("/orchestr8/v1/masters")
+    response = cluster.api.get(MASTERS_PATH)
     return next(str(each["address"]) for each in response["masters"] if each["name"] == response["answeredBy"])
 
 

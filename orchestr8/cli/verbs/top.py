@@ -10,7 +10,8 @@ import click
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_has_finished
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.site_traffic import print_sites
 from orchestr8.cli.display.usage_history import fetch_history, sparkline

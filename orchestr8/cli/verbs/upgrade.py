@@ -13,7 +13,8 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, reporting_errors, require_root

@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType, parse_path
 from orchestr8.cli.failures import TIMED_OUT, Failure

@@ -10,7 +10,8 @@ from urllib.parse import quote
 import click
 import msgspec
 
-from orchestr8.cli.cluster import Cluster, with_cluster, with_stale_option
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster, with_stale_option
 from orchestr8.cli.display import output
 from orchestr8.cli.display.problem_list import print_problems
 from orchestr8.cli.display.wrapping import echo, terminal_width

@@ -12,13 +12,15 @@ import msgspec
 
 from orchestr8.api.storage.archive_suffixes import FAILURE_BYTES, NOTES_BYTES, decode_failure, decode_notes
 from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.options import output_option
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, run_with_progress
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.util.atomic_files import replacing

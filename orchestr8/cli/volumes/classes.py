@@ -7,11 +7,13 @@ import re
 import click
 
 from orchestr8.api.storage.nas import NFS_PROVISIONER
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.volumes.common import VOLUMES_PATH, run_with_progress
+from orchestr8.cli.objects.progress import run_with_progress
+from orchestr8.cli.volumes.common import VOLUMES_PATH
 from orchestr8.errors import NotFound
 
 _CLASSES_PATH = "/apis/storage.k8s.io/v1/storageclasses"

@@ -8,13 +8,15 @@ from typing import Any
 import click
 
 from orchestr8.api.well_known import AUTO_GROW
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.options import yes_option
 from orchestr8.cli.volumes.backups import note_left_out
-from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class, run_with_progress
+from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class
 from orchestr8.errors import NotFound
 
 

@@ -12,8 +12,9 @@ from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.cluster import Cluster, duration_seconds
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.objects.rollouts import Document, PodProblemFinder, with_problem
-from orchestr8.cli.volumes.common import claim_path, run_with_progress
+from orchestr8.cli.volumes.common import claim_path
 from orchestr8.errors import Forbidden, Orchestr8Error
 
 _POLL_SECONDS = 0.2

@@ -11,18 +11,14 @@ from urllib.parse import urlencode
 
 import click
 
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.cli.options import yes_option
 from orchestr8.cli.volumes.backups import note_left_out, warn_of_damage
-from orchestr8.cli.volumes.common import (
-    CLAIM_ARGUMENT,
-    IDLE_TIMEOUT_SECONDS,
-    claim_path,
-    note_new_class,
-    run_with_progress,
-)
+from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, IDLE_TIMEOUT_SECONDS, claim_path, note_new_class
 from orchestr8.cli.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable

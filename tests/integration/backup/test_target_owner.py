@@ -21,12 +21,7 @@ from orchestr8.master.cluster_backups import recovery, target, target_owner
 from orchestr8.master.cluster_backups.target_copies import keep_target_copies
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams, TargetOwner
 from orchestr8.master.status.problems.backup_target import unowned_target
-from orchestr8.master.volume_rules.backup_target import (
-    TargetNotOwned,
-    read_ownership,
-    target_repository,
-    target_writes,
-)
+from orchestr8.master.volume_rules.backup_target import TargetNotOwned, read_ownership, target_repository, target_writes
 from orchestr8.rpc.methods import RpcStream
 from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.store.command import Txn

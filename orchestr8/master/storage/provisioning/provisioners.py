@@ -13,10 +13,7 @@ from orchestr8.api.storage.replication import is_replicated_class, with_new_repl
 from orchestr8.api.storage.volume import StorageClass, class_of
 from orchestr8.master.policy.host_directories import AWAITING_POD, requested_directory
 from orchestr8.master.storage.provisioning.binding_plan import BindingPlan
-from orchestr8.master.storage.provisioning.bindings import (
-    bound_claim,
-    bound_volume,
-)
+from orchestr8.master.storage.provisioning.bindings import bound_claim, bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import (
     choose_node,
     find_provisioning_problem,

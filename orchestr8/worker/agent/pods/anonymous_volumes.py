@@ -14,13 +14,7 @@ import trio
 
 from orchestr8.errors import NotFound
 from orchestr8.rpc.methods import Empty, ReplyStream
-from orchestr8.rpc.methods.volumes import (
-    ANONYMOUS_KEEP,
-    ANONYMOUS_LIST,
-    AnonymousQuery,
-    AnonymousVolume,
-    KeepRequest,
-)
+from orchestr8.rpc.methods.volumes import ANONYMOUS_KEEP, ANONYMOUS_LIST, AnonymousQuery, AnonymousVolume, KeepRequest
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.descriptors import closing_fd

@@ -7,9 +7,7 @@ from collections.abc import Mapping
 import trio
 
 from orchestr8.api.pods.pod import Container, Pod
-from orchestr8.rpc.methods.volumes import (
-    CARRIED_FROM,
-)
+from orchestr8.rpc.methods.volumes import CARRIED_FROM
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.storage.changes import summarize_changes

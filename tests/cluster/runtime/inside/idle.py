@@ -14,15 +14,7 @@ from orchestr8.worker.runtime import podman_service
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox, SandboxSpec
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
-from tests.cluster.runtime.inside.real import (
-    FOREVER,
-    MIB,
-    SOCKET,
-    WAIT_SECONDS,
-    find_processes,
-    output_of,
-    started,
-)
+from tests.cluster.runtime.inside.real import FOREVER, MIB, SOCKET, WAIT_SECONDS, find_processes, output_of, started
 
 
 @pytest.fixture(autouse=True)

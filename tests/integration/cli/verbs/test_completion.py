@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from orchestr8.cli.main import main
 from orchestr8.cli.shell import completion as shells
 from orchestr8.cli.shell import installed_files
-from orchestr8.cli.verbs import completion
+from orchestr8.cli.shell.command import PROGRAM, VARIABLE, completion_script
 from tests.support.cli.fixtures import write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -78,7 +78,7 @@ def environment(cli, api, monkeypatch):
 )
 def test_completes_commands_options_kinds_and_names(environment, typed, offered):
     *before, incomplete = typed.split(" ")
-    shell = shells.SHELLS["zsh"](main, {}, completion.PROGRAM, completion.VARIABLE)
+    shell = shells.SHELLS["zsh"](main, {}, PROGRAM, VARIABLE)
     assert {item.value for item in shell.get_completions(before, incomplete)} == offered
 
 
@@ -127,9 +127,9 @@ def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> lis
 def test_real_shell_completes_with_the_installed_script(environment, shell, tmp_path):
     placed = tmp_path / installed_files.SCRIPTS[shell]
     placed.parent.mkdir(parents=True)
-    placed.write_text(completion.script(main, shell))
+    placed.write_text(completion_script(main, shell))
     (tmp_path / "manifest.yaml").touch()
-    program = tmp_path / "bin" / completion.PROGRAM
+    program = tmp_path / "bin" / PROGRAM
     program.parent.mkdir()
     program.write_text(PATIENT_PROGRAM)
     program.chmod(0o755)
@@ -159,7 +159,7 @@ def test_scripts_are_installed_on_the_default_search_path(shell, directories, tm
 
 
 def test_unresponsive_cluster_does_not_block_the_shell(tmp_path):
-    asked = {completion.VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
+    asked = {VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
     program = "from orchestr8.cli import main; from orchestr8.cli.shell import completion; "
     program += "from orchestr8.cli.transport import http; http.CONNECT_SECONDS = None; completion._ANSWER_SECONDS = 1"
     with socket.create_server(("127.0.0.1", 0)) as silent:

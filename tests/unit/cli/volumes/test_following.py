@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.cli.display.output import ProgressLine
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.volumes.common import run_with_progress
+from orchestr8.cli.objects.progress import run_with_progress
 from orchestr8.errors import NotFound, Unavailable
 
 LINE = {"operation": "restore-data-x", "namespace": "shop", "bytes": 0, "total": 0, "isNew": True}

@@ -11,14 +11,7 @@ import h2.connection
 import h2.errors
 import pytest
 
-from orchestr8.master.ingress.routes.model import (
-    AccessRules,
-    BackendTls,
-    Routes,
-    Rule,
-    RuleBackend,
-    Timeouts,
-)
+from orchestr8.master.ingress.routes.model import AccessRules, BackendTls, Routes, Rule, RuleBackend, Timeouts
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import chromium
 from tests.support.haproxy import Http2Stream, running_proxy
