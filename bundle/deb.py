@@ -14,10 +14,10 @@ from pathlib import Path
 from bundle.build_support import SOURCE, run
 from bundle.bundled import LICENSES
 from bundle.downloads import DEBIAN_ARCHITECTURES
-from orchestr8.cli.host.packages import PRESET, PRESET_FILE
+from orchestr8.cli.hosts.local.packages import PRESET, PRESET_FILE
+from orchestr8.cli.hosts.shell import man_pages
+from orchestr8.cli.hosts.shell.command import completion_script
 from orchestr8.cli.main import main
-from orchestr8.cli.shell import man_pages
-from orchestr8.cli.shell.command import completion_script
 from orchestr8.distributions.table import DEBIAN
 from orchestr8.release import tree
 from orchestr8.release.archive import compressed

@@ -10,8 +10,8 @@ from typing import Any, NoReturn
 import click
 
 from orchestr8 import __version__
-from orchestr8.cli.display.help_text import ExampleFormatter
-from orchestr8.cli.options import normalize_arguments, refuse_repeated_options, with_cluster_options
+from orchestr8.cli.options.arguments import normalize_arguments, refuse_repeated_options, with_cluster_options
+from orchestr8.cli.output.help_text import ExampleFormatter
 from orchestr8.util.terminal_text import guard_terminals
 
 click.Context.formatter_class = ExampleFormatter  # every command creates its own context
@@ -21,107 +21,107 @@ _PIPE_CLOSED = 141  # the reader of our output has exited (`| head`)
 _COMPLETE = "_ORCHESTR8_COMPLETE"  # set by the shell when the user presses Tab
 _RESERVED_NAMES = ("exec", "import", "set")  # Python keywords and builtins, whose functions have a trailing underscore
 
-# --help section -> command -> (module in verbs/, summary)
+# --help section -> command -> (module, summary)
 _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Everyday commands": {
-        "deploy": ("verbs.deploy", "Build a directory and serve it over HTTPS"),
-        "get": ("verbs.get", "List applications (`get apps`) or other objects"),
-        "logs": ("verbs.logs", "Print container logs"),
-        "why": ("verbs.why", "Explain why an application is not working"),
-        "rollback": ("verbs.rollback", "Return to an earlier release or time"),
-        "status": ("verbs.status", "Show the cluster's masters, nodes and problems"),
-        "describe": ("verbs.describe", "Show the details and events of objects"),
-        "exec": ("verbs.exec", "Run a command in a container"),
-        "delete": ("verbs.delete", "Delete objects by name, label or file"),
-        "dashboard": ("verbs.dashboard", "Print a login link for the web dashboard"),
+        "deploy": ("applications.deploy.command", "Build a directory and serve it over HTTPS"),
+        "get": ("objects.inspect.get", "List applications (`get apps`) or other objects"),
+        "logs": ("objects.containers.logs", "Print container logs"),
+        "why": ("objects.inspect.why", "Explain why an application is not working"),
+        "rollback": ("applications.rollouts.rollback", "Return to an earlier release or time"),
+        "status": ("hosts.monitoring.status", "Show the cluster's masters, nodes and problems"),
+        "describe": ("objects.inspect.describe", "Show the details and events of objects"),
+        "exec": ("objects.containers.exec", "Run a command in a container"),
+        "delete": ("objects.change.delete", "Delete objects by name, label or file"),
+        "dashboard": ("access.dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {
-        "apply": ("verbs.apply", "Create or update objects from manifest files"),
-        "database": ("verbs.database", "Run PostgreSQL, MariaDB or Valkey with backups"),
-        "run": ("verbs.run", "Run an image in a single pod"),
-        "expose": ("verbs.expose", "Create a Service for a workload or pod"),
-        "scale": ("verbs.scale", "Set the number of replicas"),
-        "autoscale": ("verbs.scale", "Scale a workload automatically"),
-        "rollout": ("verbs.rollout", "Manage rollouts; follow or cancel operations"),
-        "compose": ("verbs.compose", "Run or convert a Compose or Swarm stack file"),
-        "source": ("verbs.source", "Sync objects from a Git repository"),
-        "image": ("verbs.image", "Load, list and remove images without a registry"),
+        "apply": ("objects.change.apply", "Create or update objects from manifest files"),
+        "database": ("applications.databases.command", "Run PostgreSQL, MariaDB or Valkey with backups"),
+        "run": ("applications.run", "Run an image in a single pod"),
+        "expose": ("applications.expose", "Create a Service for a workload or pod"),
+        "scale": ("applications.scale", "Set the number of replicas"),
+        "autoscale": ("applications.scale", "Scale a workload automatically"),
+        "rollout": ("applications.rollouts.rollout", "Manage rollouts; follow or cancel operations"),
+        "compose": ("applications.compose.command", "Run or convert a Compose or Swarm stack file"),
+        "source": ("applications.source", "Sync objects from a Git repository"),
+        "image": ("applications.builds.command", "Load, list and remove images without a registry"),
     },
     "Create and edit objects": {
-        "create": ("verbs.create", "Create objects from files or arguments"),
-        "edit": ("verbs.edit", "Edit objects in an editor"),
-        "set": ("verbs.set", "Set a workload's image, environment or resources"),
-        "patch": ("verbs.edit", "Update fields of objects with a patch"),
-        "replace": ("verbs.create", "Replace objects with the contents of files"),
-        "label": ("verbs.label", "Add, change or remove labels"),
-        "annotate": ("verbs.label", "Add, change or remove annotations"),
-        "diff": ("verbs.diff", "Show what apply would change, or what changed"),
-        "revert": ("verbs.history", "Restore any object from its history, even if deleted"),
-        "wait": ("verbs.wait", "Wait until objects meet a condition"),
+        "create": ("objects.create.command", "Create objects from files or arguments"),
+        "edit": ("objects.change.edit", "Edit objects in an editor"),
+        "set": ("objects.change.set", "Set a workload's image, environment or resources"),
+        "patch": ("objects.change.edit", "Update fields of objects with a patch"),
+        "replace": ("objects.create.command", "Replace objects with the contents of files"),
+        "label": ("objects.change.label", "Add, change or remove labels"),
+        "annotate": ("objects.change.label", "Add, change or remove annotations"),
+        "diff": ("objects.change.diff", "Show what apply would change, or what changed"),
+        "revert": ("objects.inspect.history", "Restore any object from its history, even if deleted"),
+        "wait": ("objects.inspect.wait", "Wait until objects meet a condition"),
     },
     "Troubleshoot": {
-        "doctor": ("verbs.doctor", "Check hosts for problems and suggest fixes"),
-        "events": ("verbs.events", "List recent events"),
-        "top": ("verbs.top", "Show the CPU and memory usage of nodes or pods"),
-        "history": ("verbs.history", "Show who changed or deleted objects"),
-        "timeline": ("verbs.history", "Show what happened to a workload, node or namespace"),
-        "debug": ("verbs.debug", "Debug a pod or node with a temporary container"),
-        "attach": ("verbs.exec", "Attach to a running container"),
-        "port-forward": ("verbs.port_forward", "Forward local ports to a pod"),
-        "cp": ("verbs.cp", "Copy files to or from a container"),
+        "doctor": ("hosts.monitoring.doctor", "Check hosts for problems and suggest fixes"),
+        "events": ("objects.inspect.events", "List recent events"),
+        "top": ("objects.inspect.top", "Show the CPU and memory usage of nodes or pods"),
+        "history": ("objects.inspect.history", "Show who changed or deleted objects"),
+        "timeline": ("objects.inspect.history", "Show what happened to a workload, node or namespace"),
+        "debug": ("objects.containers.debug", "Debug a pod or node with a temporary container"),
+        "attach": ("objects.containers.exec", "Attach to a running container"),
+        "port-forward": ("objects.containers.port_forward", "Forward local ports to a pod"),
+        "cp": ("objects.containers.cp", "Copy files to or from a container"),
     },
     "Set up a cluster": {
-        "up": ("verbs.daemons", "Run a single-host cluster in the foreground"),
-        "master": ("verbs.daemons", "Set up, run and manage masters"),
-        "worker": ("verbs.daemons", "Run or stop this host's worker"),
-        "join": ("verbs.join", "Join this host to a cluster as a worker or master"),
-        "leave": ("verbs.leave", "Drain this host and remove it from its cluster"),
-        "token": ("verbs.token", "Create, list and delete join tokens"),
-        "cluster": ("verbs.cluster", "Create, extend, upgrade or destroy a cluster over SSH"),
-        "install": ("verbs.install", "Install orchestr8, its dependencies and systemd units"),
-        "uninstall": ("verbs.uninstall", "Remove the systemd units, or all of orchestr8"),
+        "up": ("hosts.daemons", "Run a single-host cluster in the foreground"),
+        "master": ("hosts.daemons", "Set up, run and manage masters"),
+        "worker": ("hosts.daemons", "Run or stop this host's worker"),
+        "join": ("hosts.setup.join", "Join this host to a cluster as a worker or master"),
+        "leave": ("hosts.setup.leave", "Drain this host and remove it from its cluster"),
+        "token": ("hosts.setup.token", "Create, list and delete join tokens"),
+        "cluster": ("hosts.remote.command", "Create, extend, upgrade or destroy a cluster over SSH"),
+        "install": ("hosts.setup.install", "Install orchestr8, its dependencies and systemd units"),
+        "uninstall": ("hosts.setup.uninstall", "Remove the systemd units, or all of orchestr8"),
     },
     "Manage nodes": {
-        "drain": ("verbs.drain", "Evict all pods from a node, and optionally reboot it"),
-        "cordon": ("verbs.drain", "Mark a node as unschedulable"),
-        "uncordon": ("verbs.drain", "Mark a node as schedulable"),
-        "taint": ("verbs.taint", "Add or remove node taints"),
-        "node": ("verbs.node", "Remove or fence a node, or change its roles"),
+        "drain": ("hosts.nodes.drain", "Evict all pods from a node, and optionally reboot it"),
+        "cordon": ("hosts.nodes.drain", "Mark a node as unschedulable"),
+        "uncordon": ("hosts.nodes.drain", "Mark a node as schedulable"),
+        "taint": ("hosts.nodes.taint", "Add or remove node taints"),
+        "node": ("hosts.nodes.node", "Remove or fence a node, or change its roles"),
     },
     "Operate the cluster": {
-        "upgrade": ("verbs.upgrade", "Upgrade or roll back every host in the cluster"),
-        "backup": ("verbs.backup", "Create, list, verify, download and restore backups"),
-        "volume": ("verbs.volume", "List, back up, restore and move persistent volumes"),
-        "clone": ("verbs.clone", "Copy a namespace with its data, for testing"),
-        "export": ("verbs.export", "Export all user-created objects to one manifest file"),
-        "import": ("verbs.import_file", "Import the objects of an exported cluster"),
-        "whatif": ("verbs.whatif", "Simulate a drain, host failure, scale-up or apply"),
-        "network": ("verbs.network", "Inspect the network, rotate keys and open ports"),
-        "notify": ("verbs.notify", "Send alerts by webhook or email"),
-        "monitoring": ("verbs.monitoring", "Print Prometheus alert rules or a Grafana dashboard"),
+        "upgrade": ("hosts.upgrade.command", "Upgrade or roll back every host in the cluster"),
+        "backup": ("data.backups.command", "Create, list, verify, download and restore backups"),
+        "volume": ("data.volumes.command", "List, back up, restore and move persistent volumes"),
+        "clone": ("data.clone", "Copy a namespace with its data, for testing"),
+        "export": ("data.exports.export", "Export all user-created objects to one manifest file"),
+        "import": ("data.exports.import_file", "Import the objects of an exported cluster"),
+        "whatif": ("hosts.nodes.whatif", "Simulate a drain, host failure, scale-up or apply"),
+        "network": ("hosts.nodes.network", "Inspect the network, rotate keys and open ports"),
+        "notify": ("hosts.monitoring.notify", "Send alerts by webhook or email"),
+        "monitoring": ("hosts.monitoring.command", "Print Prometheus alert rules or a Grafana dashboard"),
     },
     "Security and access": {
-        "login": ("verbs.login", "Log in to a cluster with single sign-on"),
-        "logout": ("verbs.login", "Delete the tokens that `login` saved"),
-        "kubeconfig": ("verbs.kubeconfig", "Create a kubeconfig for a user (run on a master)"),
-        "auth": ("verbs.auth", "Check permissions and configure single sign-on"),
-        "certificate": ("verbs.cert", "Approve requests, rotate the CA and revoke access"),
-        "secrets": ("verbs.secrets", "Rotate the keys that encrypt cluster state on disk"),
-        "audit": ("verbs.audit", "Search the audit logs of all masters"),
+        "login": ("access.login.command", "Log in to a cluster with single sign-on"),
+        "logout": ("access.login.command", "Delete the tokens that `login` saved"),
+        "kubeconfig": ("access.kubeconfig", "Create a kubeconfig for a user (run on a master)"),
+        "auth": ("access.auth", "Check permissions and configure single sign-on"),
+        "certificate": ("access.certificates.command", "Approve requests, rotate the CA and revoke access"),
+        "secrets": ("access.secrets", "Rotate the keys that encrypt cluster state on disk"),
+        "audit": ("access.audit", "Search the audit logs of all masters"),
     },
     "Other commands": {
-        "example": ("verbs.create", "Print the manifest of an example application"),
-        "explain": ("verbs.api_resources", "Show the documentation of a resource and its fields"),
-        "api-resources": ("verbs.api_resources", "List the API resources that the cluster supports"),
-        "api-versions": ("verbs.api_resources", "List the API versions that the cluster supports"),
-        "kubectl": ("verbs.kubectl", "Run kubectl with the same kubeconfig"),
-        "completion": ("shell.command", "Print the completion script for your shell"),
-        "version": ("verbs.status", "Show the client and cluster versions"),
+        "example": ("objects.create.command", "Print the manifest of an example application"),
+        "explain": ("objects.inspect.api_resources", "Show the documentation of a resource and its fields"),
+        "api-resources": ("objects.inspect.api_resources", "List the API resources that the cluster supports"),
+        "api-versions": ("objects.inspect.api_resources", "List the API versions that the cluster supports"),
+        "kubectl": ("objects.kubectl", "Run kubectl with the same kubeconfig"),
+        "completion": ("hosts.shell.command", "Print the completion script for your shell"),
+        "version": ("hosts.monitoring.status", "Show the client and cluster versions"),
     },
 }
-# alias -> (module in verbs/, the command that it stands for). Aliases are not offered by completion.
+# alias -> (module, the command that it stands for). Aliases are not offered by completion.
 ALIASES = {
-    "cert": ("verbs.cert", "certificate"),
+    "cert": ("access.certificates.command", "certificate"),
 }
 _COMMANDS = {name: row for rows in _GROUPS.values() for name, row in rows.items()}
 VERBS = _COMMANDS | ALIASES
@@ -221,7 +221,7 @@ def run() -> NoReturn:
 
 
 def _complete_for_shell() -> int:
-    from orchestr8.cli.shell import completion
+    from orchestr8.cli.hosts.shell import completion
 
     return completion.answer(main)
 
@@ -242,7 +242,7 @@ def _run_command() -> int:
             code = exit_request.code
         sys.stdout.flush()
     except click.ClickException as error:
-        from orchestr8.cli.failures import show_error
+        from orchestr8.cli.output.failures import show_error
 
         show_error(error)
         return error.exit_code

@@ -26,10 +26,10 @@ import trio
 from orchestr8.api.images.builds import ImageDetails, ImageHealthCheck
 from orchestr8.api.images.dockerfile.plan import BuildPlan
 from orchestr8.api.images.dockerfile.workspace import BuildWorkspace
-from orchestr8.cli.builds.context import BuildContext
-from orchestr8.cli.builds.local import build_archive
-from orchestr8.cli.builds.request import BuildRequest
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.applications.builds.context import BuildContext
+from orchestr8.cli.applications.builds.local import build_archive
+from orchestr8.cli.applications.builds.request import BuildRequest
+from orchestr8.cli.output.failures import Failure
 from orchestr8.util.trees import temporary_directory
 from orchestr8.worker.runtime.podman_layers import copy_layers, export_layer, layer_digests, read_configuration
 from tests.install.debian import RELEASES

@@ -7,8 +7,8 @@ from orchestr8.api.cluster.dns_settings import parse_server
 from orchestr8.api.machinery.durations import parse_seconds, split_duration
 from orchestr8.api.pods.container import Container, SecurityContext
 from orchestr8.api.pods.pod import Pod, PodSpec
-from orchestr8.cli.cluster import duration_seconds
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.transport.cluster import duration_seconds
 from orchestr8.errors import BadRequest, ConfigError
 from orchestr8.raft.membership.members import checked_address
 from orchestr8.rpc.network import split_address

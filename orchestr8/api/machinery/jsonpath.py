@@ -2,7 +2,7 @@
 
 Examples: ``.spec.ports[0].name``, ``.metadata.labels['app']``, ``..image``,
 ``.status.conditions[?(@.type=="Ready")].status``. Templates that embed paths in text are parsed in
-cli/display/output_formats.py. Source: Kubernetes, "JSONPath Support".
+cli/output/output_formats.py. Source: Kubernetes, "JSONPath Support".
 """
 
 from __future__ import annotations

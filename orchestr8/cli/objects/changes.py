@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.display import output
-from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
-from orchestr8.cli.options import F
+from orchestr8.cli.options.arguments import F
+from orchestr8.cli.output import printing
+from orchestr8.cli.output.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.cli.transport.http import JSON, MERGE
 from orchestr8.client.resources import with_query
 from orchestr8.errors import Conflict
@@ -43,7 +43,7 @@ class ChangeSender:
         """Send a change, print any warnings and return the resulting object."""
         full_query = {**query, "dryRun": "" if self._dry_run == "none" else "All"}
         response = cluster.api.request(method, with_query(path, full_query), body, content_type=content_type)
-        output.print_warnings(response.warnings)
+        printing.print_warnings(response.warnings)
         result: Document = response.json()
         return result
 

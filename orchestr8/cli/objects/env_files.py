@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 
-from orchestr8.cli.display import output
 from orchestr8.cli.objects.files import read_bytes
+from orchestr8.cli.output import printing
 from orchestr8.compose.variables import parse_env_file
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
@@ -24,10 +24,12 @@ def read_env_files(paths: Iterable[str]) -> dict[str, str]:
             raise BadRequest(f"{path}: {error}") from error
         variables |= found
         if not found:
-            output.print_warnings([f"{path} has no variables"])
+            printing.print_warnings([f"{path} has no variables"])
         if unset:  # the name is not shown, because it may be the rest of a password
             advice = "For a literal $, put the value in single quotes"
-            output.print_warnings([f"{path} uses $NAME for a variable that is not set, which gives no text. {advice}"])
+            printing.print_warnings(
+                [f"{path} uses $NAME for a variable that is not set, which gives no text. {advice}"]
+            )
         if mistake := text_files.likely_mistake(text):
-            output.print_warnings([f"{path}: line {mistake[0]}: {mistake[1]}"])
+            printing.print_warnings([f"{path}: line {mistake[0]}: {mistake[1]}"])
     return variables

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.failures import Failure, failure
+from orchestr8.cli.output.failures import Failure, failure
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.util import text_files
 

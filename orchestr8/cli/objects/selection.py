@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import click
 
-from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.objects import files
-from orchestr8.cli.options import F
+from orchestr8.cli.options.arguments import F
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import BadRequest, NotFound
 
 Document = dict[str, Any]
@@ -41,7 +41,7 @@ class SelectionOptions(NamedTuple):
         selected = self.objects(cluster, words)
         for index, (item, _) in enumerate(selected):
             if item.resource.is_application:
-                from orchestr8.cli.objects.applications import main_workload
+                from orchestr8.cli.objects.workloads.applications import main_workload
 
                 selected[index] = (main := main_workload(cluster, item)), cluster.get(main)
         return selected
@@ -98,7 +98,7 @@ def _read(cluster: Cluster, item: ResourceRef) -> Document:
     except NotFound as error:
         if not item.resource.is_application:
             raise
-        from orchestr8.cli.objects.applications import not_found  # imported late: it loads the API's models
+        from orchestr8.cli.objects.workloads.applications import not_found  # imported late: it loads the API's models
 
         raise not_found(cluster, item, error) from error
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8 import __version__
-from orchestr8.cli.failures import DENIED, Failure
+from orchestr8.cli.output.failures import DENIED, Failure
 from orchestr8.cli.transport.http_connection import HttpsConnection
 from orchestr8.client.access import Access, ssl_context, was_closed
 from orchestr8.client.failures import from_response, no_answer

@@ -10,8 +10,8 @@ import json
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from orchestr8.cli.cluster import Cluster, split_lines
-from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.output.wrapping import echo
+from orchestr8.cli.transport.cluster import Cluster, split_lines
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Expired, Unavailable
 

@@ -1,1 +1,1 @@
-"""The decisions of `compose up --from-docker`. Pure; cli/from_docker/ does the work."""
+"""The decisions of `compose up --from-docker`. Pure; cli/applications/compose/from_docker/ does the work."""

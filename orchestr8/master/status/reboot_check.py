@@ -1,6 +1,7 @@
 """Report that the host of a master without a worker needs a reboot, and request it. Elsewhere, the worker does both.
 
-The master has no privileges. It creates a file that starts orchestr8-reboot.service (cli/host/pending_reboot.py).
+The master has no privileges. It creates a file that starts orchestr8-reboot.service
+(cli/hosts/upgrade/pending_reboot.py).
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ import datetime as dt
 import click
 
 from orchestr8 import limits
-from orchestr8.cli.times import format_time, parse_time
+from orchestr8.cli.options.times import format_time, parse_time
 from tests.fuzz.target import Target
 
 _NOW = dt.datetime(2027, 11, 1, 23, 30, tzinfo=dt.UTC)

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.releases import find_releasing_master
+from orchestr8.cli.objects.operations.releases import find_releasing_master
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.errors import Forbidden, NotFound
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master

@@ -61,7 +61,7 @@ class Proxies:
         monkeypatch.setattr(FakeNetwork, "sync_services", load_rules_slowly)
         monkeypatch.setattr(FakeNetwork, "dial", lambda kernel, netns, *_: self._dial(kernel, netns))
         # `deploy` would open real connections to the addresses of the simulated nodes.
-        monkeypatch.setattr("orchestr8.cli.deployment.site._connect", lambda *_: UNREACHABLE)
+        monkeypatch.setattr("orchestr8.cli.objects.site._connect", lambda *_: UNREACHABLE)
 
     def running(self) -> list[Program]:
         return [each for each in self._programs.listeners() if each.spec.name == "haproxy"]

@@ -7,9 +7,9 @@ import re
 import click
 import pytest
 
-from orchestr8.cli.cluster_options import with_cluster
-from orchestr8.cli.objects.drains import drain_for_removal
-from orchestr8.cli.verbs.node import node as node_group
+from orchestr8.cli.hosts.nodes.drains import drain_for_removal
+from orchestr8.cli.hosts.nodes.node import node as node_group
+from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from tests.simulation.procedures.harness import simulated_cluster
 

@@ -15,9 +15,9 @@ from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
 from orchestr8.applications.git_release import FollowRequest, GitLocation
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.cli.cluster_options import with_cluster
 from orchestr8.cli.deps import CommandDeps
-from orchestr8.cli.host import restored_cluster
+from orchestr8.cli.hosts.setup import restored_cluster
+from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.clones.record import all_copies

@@ -7,8 +7,8 @@ import dataclasses
 import pytest
 
 from orchestr8.applications.clone import CLONE_OF
-from orchestr8.cli.builds.request import BuiltImage
-from orchestr8.cli.deployment import application
+from orchestr8.cli.applications.builds.request import BuiltImage
+from orchestr8.cli.applications.deploy import application
 from tests.simulation.procedures.harness import simulated_cluster
 
 IMAGE = "localhost/built:1"

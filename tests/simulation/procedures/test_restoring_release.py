@@ -11,7 +11,7 @@ from orchestr8.api.operation import RELEASE, RESTORE
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import COPY_STATE, COPYING
-from orchestr8.cli.deployment import deleted_data
+from orchestr8.cli.applications.deploy import deleted_data
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.operations import requested
 from orchestr8.master.storage.trash import earlier_data

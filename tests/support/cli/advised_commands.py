@@ -15,7 +15,7 @@ import click
 import yaml
 
 from orchestr8.cli.main import VERBS, main
-from orchestr8.cli.options import normalize_arguments, refuse_repeated_options
+from orchestr8.cli.options.arguments import normalize_arguments, refuse_repeated_options
 
 MAY_ADVISE = re.compile(r"(?<!from )orchestr8[ \n]|program\(\)\} ")
 _VALUE = re.compile(r"«[^»]*»|\{\{ .*? \}\}|\{\w*\}")  # also Prometheus's templates and str.format

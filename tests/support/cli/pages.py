@@ -7,8 +7,8 @@ import shlex
 import click
 
 from orchestr8.api import kinds
-from orchestr8.cli.display import dashboard_pages
 from orchestr8.cli.main import main
+from orchestr8.cli.output import dashboard_pages
 from orchestr8.client.resources import Catalogue, Resource
 
 _BUILT_IN = [

@@ -11,8 +11,8 @@ from orchestr8.applications.objects import ApplicationOrigin, DeployOptions
 from orchestr8.applications.origin import dockerfile_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import desired_objects
-from orchestr8.cli.deployment.hosts import parse_hosts
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.applications.deploy.hosts import parse_hosts
+from orchestr8.cli.output.failures import Failure
 from orchestr8.errors import Conflict
 
 

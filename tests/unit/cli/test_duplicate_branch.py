@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.deployment.branch import check_not_duplicate
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.applications.deploy.branch import check_not_duplicate
+from orchestr8.cli.output.failures import Failure
 
 URL = "https://git.example.org/shop.git"
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from orchestr8.applications.objects import DeployOptions
-from orchestr8.cli.deployment.env_files import with_remembered_env_files
+from orchestr8.cli.applications.deploy.env_files import with_remembered_env_files
 
 
 @pytest.mark.parametrize(

@@ -8,10 +8,10 @@ import pytest
 
 from orchestr8 import errors
 from orchestr8.api import kinds
-from orchestr8.cli.failures import EXIT_CODES, failure
-from orchestr8.cli.verbs.audit import audit
-from orchestr8.cli.verbs.export import export
-from orchestr8.cli.verbs.get import get
+from orchestr8.cli.access.audit import audit
+from orchestr8.cli.data.exports.export import export
+from orchestr8.cli.objects.inspect.get import get
+from orchestr8.cli.output.failures import EXIT_CODES, failure
 from orchestr8.master.apiserver.admission.preconditions import NamespaceTerminating
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.release.manifest import BadRelease

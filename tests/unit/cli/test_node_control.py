@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from orchestr8.api.well_known import REBOOTS_FROM
-from orchestr8.cli import node_control
-from orchestr8.cli.node_control import master_on
+from orchestr8.cli.hosts.nodes import node_control
+from orchestr8.cli.hosts.nodes.node_control import master_on
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers.node import reboot

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from orchestr8.cli.main import main
-from orchestr8.cli.options import normalize_arguments, refuse_repeated_options
+from orchestr8.cli.options.arguments import normalize_arguments, refuse_repeated_options
 from tests.support.cli.command_tree import all_commands
 
 FROM_KUBECTL = """

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from orchestr8.cli.objects import rollouts
+from orchestr8.cli.objects.workloads import rollouts
 from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
 
 WHY = "/orchestr8/v1/why/default/web-2-a"

@@ -8,8 +8,8 @@ from orchestr8.api.application import WorkerSpec
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.starter_dockerfile import compose_dockerfile
-from orchestr8.cli.deployment.starter import ensure_dockerfile, with_procfile
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.applications.deploy.starter import ensure_dockerfile, with_procfile
+from orchestr8.cli.output.failures import Failure
 from orchestr8.errors import BadRequest
 
 PYTHON = {"requirements.txt": "flask", "app.py": "site = Flask(__name__)"}

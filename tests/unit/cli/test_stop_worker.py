@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli.verbs.daemons import stop
+from orchestr8.cli.hosts.daemons import stop
 
 WORKER = """
 import pathlib, signal, sys

@@ -8,7 +8,7 @@ import time
 import click
 import pytest
 
-from orchestr8.cli.times import format_time, parse_time
+from orchestr8.cli.options.times import format_time, parse_time
 
 NOW = dt.datetime(2027, 11, 1, 23, 30, tzinfo=dt.UTC)
 

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import preflight
+from orchestr8.cli.hosts.local import preflight
+from orchestr8.cli.output.failures import Failure
 from orchestr8.config import MasterSection
 from orchestr8.doctor import facts
 from orchestr8.doctor.host import check_host

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.from_docker import mirror
-from orchestr8.cli.from_docker.mirror import TreeMirror
+from orchestr8.cli.applications.compose.from_docker import mirror
+from orchestr8.cli.applications.compose.from_docker.mirror import TreeMirror
 from orchestr8.util.trees import remove_tree
 from tests.support.seeds import seeds
 from tests.support.volumes.file_trees import describe_tree, generate_tree

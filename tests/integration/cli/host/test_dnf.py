@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from orchestr8.cli.host import packages
+from orchestr8.cli.hosts.local import packages
 from tests.support.doctor.systems import system
 
 # The names in Enterprise Linux, which has no btrfs-progs and no catatonit of its own.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.host import packages
+from orchestr8.cli.hosts.local import packages
 
 
 @pytest.mark.parametrize(("seconds", "code"), [(600, 0), (0, 100)], ids=["released", "deadline"])

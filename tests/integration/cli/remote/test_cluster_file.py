@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.remote import cluster_file, ssh
-from orchestr8.cli.remote.cluster_file import Login, SshSection, WantedHost
+from orchestr8.cli.hosts.remote import cluster_file, ssh
+from orchestr8.cli.hosts.remote.cluster_file import Login, SshSection, WantedHost
 from orchestr8.errors import ConfigError
 from tests import ROOT
 

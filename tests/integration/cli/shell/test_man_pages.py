@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 import pytest
 
-from orchestr8.cli.failures import EXIT_CODES
+from orchestr8.cli.hosts.shell import installed_files, man_pages
 from orchestr8.cli.main import VERBS, main
-from orchestr8.cli.shell import installed_files, man_pages
+from orchestr8.cli.output.failures import EXIT_CODES
 
 
 def place(root: Path) -> list[Path]:

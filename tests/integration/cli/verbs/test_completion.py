@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from orchestr8.cli.hosts.shell import completion as shells
+from orchestr8.cli.hosts.shell import installed_files
+from orchestr8.cli.hosts.shell.command import PROGRAM, VARIABLE, completion_script
 from orchestr8.cli.main import main
-from orchestr8.cli.shell import completion as shells
-from orchestr8.cli.shell import installed_files
-from orchestr8.cli.shell.command import PROGRAM, VARIABLE, completion_script
 from tests.support.cli.fixtures import write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -28,7 +28,7 @@ SILENCE_SECONDS = 120
 # orchestr8 with a longer completion timeout. On a busy machine, its imports can use up the default timeout.
 PATIENT_PROGRAM = f"""#!{sys.executable}
 from orchestr8.__main__ import main
-from orchestr8.cli.shell import completion
+from orchestr8.cli.hosts.shell import completion
 
 completion._ANSWER_SECONDS = {SILENCE_SECONDS}
 raise SystemExit(main())
@@ -160,7 +160,7 @@ def test_scripts_are_installed_on_the_default_search_path(shell, directories, tm
 
 def test_unresponsive_cluster_does_not_block_the_shell(tmp_path):
     asked = {VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
-    program = "from orchestr8.cli import main; from orchestr8.cli.shell import completion; "
+    program = "from orchestr8.cli import main; from orchestr8.cli.hosts.shell import completion; "
     program += "from orchestr8.cli.transport import http; http.CONNECT_SECONDS = None; completion._ANSWER_SECONDS = 1"
     with socket.create_server(("127.0.0.1", 0)) as silent:
         kubeconfig = write_kubeconfig(tmp_path / "config", [f"https://127.0.0.1:{silent.getsockname()[1]}"])

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.transport.cluster import Cluster
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli

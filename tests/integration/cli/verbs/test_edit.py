@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from orchestr8.api.patch import merge_patch
+from orchestr8.cli.objects.change.edit import merge_patch_between
 from orchestr8.cli.objects.changes import conflicting_field
-from orchestr8.cli.verbs.edit import merge_patch_between
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map
 from tests.support.cli.changing_verbs import web
 from tests.support.cli.kubectl_comparison import both

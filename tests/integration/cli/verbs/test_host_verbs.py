@@ -11,7 +11,7 @@ import yaml
 from cryptography import x509
 
 from orchestr8 import config
-from orchestr8.cli.host.units import quote_for_unit
+from orchestr8.cli.hosts.local.units import quote_for_unit
 from orchestr8.pki import ca, certificates, files, join
 from orchestr8.pki.authorities import Authorities
 from orchestr8.util.names import with_port
@@ -209,7 +209,7 @@ def test_second_master_joins_with_the_printed_command(first, tmp_path):
 
 def test_repeating_a_join_in_the_foreground_starts_the_role_without_the_master(first, tmp_path, monkeypatch):
     daemon = click.Command("master", callback=lambda: click.echo("the role runs"))
-    monkeypatch.setattr("orchestr8.cli.verbs.join._load_daemon", lambda *_, **__: daemon)
+    monkeypatch.setattr("orchestr8.cli.hosts.setup.join._load_daemon", lambda *_, **__: daemon)
     monkeypatch.setattr(config, "CONFIG_DIR", tmp_path / "etc2")
     token = next(word for word in first[1].split() if word.startswith("o8."))
     (tmp_path / "token").write_text(token)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.cli import revision_picker
+from orchestr8.cli.applications.rollouts import revision_picker
 from tests.support.cli.kubectl_comparison import both, left_by
 from tests.support.cli.rollback import with_revisions
 

@@ -11,8 +11,8 @@ import pytest
 
 from orchestr8 import limits
 from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
-from orchestr8.cli.builds.context import BuildContext
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.applications.builds.context import BuildContext
+from orchestr8.cli.output.failures import Failure
 from orchestr8.errors import BadRequest
 from orchestr8.util.trees import temporary_directory
 from tests.support.volumes.deep_trees import nest_directories

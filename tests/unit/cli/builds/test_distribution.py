@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.builds.distribution import wait_for_nodes
+from orchestr8.cli.data.image_distribution import wait_for_nodes
 from orchestr8.cli.deps import BlockingClock
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.output.failures import Failure
 
 
 @pytest.mark.parametrize(("loaded", "missing"), [(["w1", "w2", "w3"], ""), ([], "w1, w2, w3"), (["w1"], "w2, w3")])

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.builds.secrets import read_build_secrets
+from orchestr8.cli.applications.builds.secrets import read_build_secrets
 from orchestr8.errors import BadRequest
 
 

@@ -8,9 +8,9 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli.display import dashboard_pages
+from orchestr8.cli.hosts.monitoring import status
 from orchestr8.cli.main import main
-from orchestr8.cli.verbs import status
+from orchestr8.cli.output import dashboard_pages
 from orchestr8.master.dashboard.files import STATIC_DIR
 from tests.support.cli import api_server
 from tests.support.cli.pages import CATALOGUE, page_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestr8.cli.display import redraw
+from orchestr8.cli.output import redraw
 from tests.support.cli import api_server
 from tests.support.cli.terminal import (
     hostile,  # noqa: F401 - a fixture

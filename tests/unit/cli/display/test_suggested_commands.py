@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from orchestr8.cli.display import suggested_commands
+from orchestr8.cli.output import suggested_commands
 
 
 @pytest.mark.parametrize(

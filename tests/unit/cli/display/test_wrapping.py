@@ -6,9 +6,9 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli.display import output
-from orchestr8.cli.display.wrapping import confirm, echo, wrap
-from orchestr8.cli.failures import Failure, show_error
+from orchestr8.cli.output import printing
+from orchestr8.cli.output.failures import Failure, show_error
+from orchestr8.cli.output.wrapping import confirm, echo, wrap
 from tests.support.cli.terminal import on_screen
 
 PROSE = "the disk of this host is slow, so every write to the cluster takes much longer than it should"
@@ -36,7 +36,7 @@ def test_prose_keeps_its_words_and_a_long_link_stays_whole():
 
 def print_messages():
     echo(PROSE)
-    output.print_warnings([f"{PROSE}. Next: {COMMAND}"])
+    printing.print_warnings([f"{PROSE}. Next: {COMMAND}"])
     Failure("磁盘 " * 30 + "failed", COMMAND).show()
 
 
@@ -49,10 +49,10 @@ def test_messages_are_wrapped_only_on_a_terminal(monkeypatch, capsys):
 
 @pytest.mark.parametrize("text", [PROSE, "two\nlines\rand\ttabs" * 9, "磁盘" * 50])
 def test_progress_leaves_no_copies(text, monkeypatch):
-    monkeypatch.setattr(output.ProgressLine, "_DELAY_SECONDS", 0)
+    monkeypatch.setattr(printing.ProgressLine, "_DELAY_SECONDS", 0)
 
     def wait():
-        with output.ProgressLine() as progress:
+        with printing.ProgressLine() as progress:
             for step in ("first", "second"):
                 click.echo(step)
                 progress.update(text)
@@ -63,8 +63,8 @@ def test_progress_leaves_no_copies(text, monkeypatch):
 
 def test_wide_table_wraps_its_last_column_or_moves_the_widest_below(monkeypatch, capsys):
     def show():
-        output.TextTable(["Name", "Message"]).show([["web", PROSE]])
-        output.TextTable(["Name", "Image", "Age"]).show([["web", "i" * 70, "5d"]])
+        printing.TextTable(["Name", "Message"]).show([["web", PROSE]])
+        printing.TextTable(["Name", "Image", "Age"]).show([["web", "i" * 70, "5d"]])
 
     assert on_screen(show, monkeypatch) == [
         "NAME  MESSAGE",
@@ -80,7 +80,7 @@ def test_wide_table_wraps_its_last_column_or_moves_the_widest_below(monkeypatch,
 
 def test_moved_column_with_one_value_is_printed_once(monkeypatch):
     rows = [[name * 30, "v" * 50] for name in "ab"]
-    shown = on_screen(lambda: output.TextTable(["Node", "Version"]).show(rows), monkeypatch)
+    shown = on_screen(lambda: printing.TextTable(["Node", "Version"]).show(rows), monkeypatch)
     assert shown == ["NODE", "a" * 30, "b" * 30, f"  Version (all rows): {'v' * 50}"]
 
 

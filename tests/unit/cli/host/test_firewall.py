@@ -9,8 +9,8 @@ from xml.etree import ElementTree
 import pytest
 
 from orchestr8 import config
-from orchestr8.cli.host.firewall import firewalld, ports, ufw
-from orchestr8.cli.host.firewall.services import INGRESS, MASTER, WORKER, needed_services
+from orchestr8.cli.hosts.firewall import firewalld, ports, ufw
+from orchestr8.cli.hosts.firewall.services import INGRESS, MASTER, WORKER, needed_services
 from orchestr8.config import MasterSection, WorkerSection
 from orchestr8.doctor import firewall
 

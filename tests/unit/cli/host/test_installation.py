@@ -7,9 +7,9 @@ import os
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli.failures import CHECK_FAILED, Failure
-from orchestr8.cli.host import installation, packages, preflight, units
-from orchestr8.cli.verbs import install
+from orchestr8.cli.hosts.local import installation, packages, preflight, units
+from orchestr8.cli.hosts.setup import install
+from orchestr8.cli.output.failures import CHECK_FAILED, Failure
 from orchestr8.config import WorkerSection
 from orchestr8.release import versions
 from tests import ROOT

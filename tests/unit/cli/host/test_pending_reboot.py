@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import units
-from orchestr8.cli.host.pending_reboot import reboot_if_required
+from orchestr8.cli.hosts.local import units
+from orchestr8.cli.hosts.upgrade.pending_reboot import reboot_if_required
+from orchestr8.cli.output.failures import Failure
 from orchestr8.upgrade.paths import UpgradePaths
 from tests import ROOT
 

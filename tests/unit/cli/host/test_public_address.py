@@ -7,8 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 from orchestr8 import config
-from orchestr8.cli.host.public_address import check_master_is_reachable, reachable_masters
-from orchestr8.cli.verbs.init import init
+from orchestr8.cli.hosts.setup.init import init
+from orchestr8.cli.hosts.setup.public_address import check_master_is_reachable, reachable_masters
 from orchestr8.errors import ConfigError
 
 

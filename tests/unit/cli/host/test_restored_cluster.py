@@ -9,8 +9,8 @@ import pytest
 
 from orchestr8.api.storage.volume import RESTORE_PENDING
 from orchestr8.applications.objects import APPLICATION_LABEL
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import restored_cluster
+from orchestr8.cli.hosts.setup import restored_cluster
+from orchestr8.cli.output.failures import Failure
 
 DATABASE = {"kind": "Deployment", "metadata": {"namespace": "shop", "name": "db"}, "spec": {"replicas": 1}}
 POD = {"metadata": {"namespace": "shop"}, "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]}}

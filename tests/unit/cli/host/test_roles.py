@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import installation, roles, starting, units
+from orchestr8.cli.hosts.local import installation, starting, units
+from orchestr8.cli.hosts.setup import roles
+from orchestr8.cli.output.failures import Failure
 from orchestr8.release import tree
 
 

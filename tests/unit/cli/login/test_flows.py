@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.cli.login import flows, sso_api
+from orchestr8.cli.access.login import flows
+from orchestr8.cli.transport import sso_api
 from orchestr8.errors import Unauthenticated
 
 

@@ -1,9 +1,9 @@
 import pytest
 import yaml
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.login.login_context import LoginContexts
-from orchestr8.cli.login.token_cache import TokenCache
+from orchestr8.cli.access.login.login_context import LoginContexts
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.transport.token_cache import TokenCache
 from orchestr8.client.access import Access, context_names, load
 from orchestr8.errors import ConfigError
 

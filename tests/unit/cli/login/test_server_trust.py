@@ -3,8 +3,8 @@ import json
 
 import pytest
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.login.server_trust import establish_trust, fingerprint_of
+from orchestr8.cli.access.login.server_trust import establish_trust, fingerprint_of
+from orchestr8.cli.output.failures import Failure
 from orchestr8.errors import NotFound
 from orchestr8.pki import ca
 from tests.support.cli import api_server

@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.cli.deps import BlockingClock
-from orchestr8.cli.objects.pods import current_pods, find_pod
+from orchestr8.cli.objects.workloads.pods import current_pods, find_pod
 from orchestr8.errors import NotFound
 
 

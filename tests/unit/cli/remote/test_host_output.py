@@ -2,9 +2,9 @@
 
 import pytest
 
-from orchestr8.cli.display.recovery_key import HEADING, print_recovery_key
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.remote.host_output import SetupOutput
+from orchestr8.cli.hosts.remote.host_output import SetupOutput
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.output.recovery_key import HEADING, print_recovery_key
 from tests.support.backup.build import KEY
 from tests.support.cli.terminal import on_screen
 

@@ -7,9 +7,9 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from orchestr8.cli.remote import plan
-from orchestr8.cli.remote.cluster_file import Login, WantedHost
-from orchestr8.cli.remote.observed import ClusterState, JoinedRole, ObservedHost, ObservedMember
+from orchestr8.cli.hosts.remote import plan
+from orchestr8.cli.hosts.remote.cluster_file import Login, WantedHost
+from orchestr8.cli.hosts.remote.observed import ClusterState, JoinedRole, ObservedHost, ObservedMember
 from orchestr8.errors import Conflict
 from orchestr8.release.manifest import ReleaseManifest
 from tests.support.doctor.systems import system

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from orchestr8.cli.remote.cluster_file import Login, WantedHost
-from orchestr8.cli.remote.host_output import HostOutput
-from orchestr8.cli.remote.observed import parse_host
-from orchestr8.cli.remote.plan import SshStep
-from orchestr8.cli.remote.steps import Hosts
+from orchestr8.cli.hosts.remote.cluster_file import Login, WantedHost
+from orchestr8.cli.hosts.remote.host_output import HostOutput
+from orchestr8.cli.hosts.remote.observed import parse_host
+from orchestr8.cli.hosts.remote.plan import SshStep
+from orchestr8.cli.hosts.remote.steps import Hosts
 
 
 def test_ports_are_opened_on_existing_hosts_and_right_after_an_installation(tmp_path):

@@ -109,7 +109,7 @@ def test_local_file_is_uploaded_in_chunks_and_restored(cli, api, tmp_path: Path,
         return answer(method, target, body, *rest)
 
     monkeypatch.setattr(api, "answer", receive)
-    monkeypatch.setattr("orchestr8.cli.verbs.backup._CHUNK_BYTES", 1000)
+    monkeypatch.setattr("orchestr8.cli.data.backups.command._CHUNK_BYTES", 1000)
     result = cli(f"backup restore {file} --yes")
     assert result.exit_code == 0, result.output
     assert b"".join(pieces) == file.read_bytes() and len(pieces) == 3

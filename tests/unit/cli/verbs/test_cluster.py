@@ -7,10 +7,10 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.remote import ssh
-from orchestr8.cli.remote.observed import HOST_SCRIPT
-from orchestr8.cli.verbs.cluster import cluster
+from orchestr8.cli.hosts.remote import ssh
+from orchestr8.cli.hosts.remote.command import cluster
+from orchestr8.cli.hosts.remote.observed import HOST_SCRIPT
+from orchestr8.cli.output.failures import Failure
 from orchestr8.release.manifest import own_architecture
 from tests.fakes.releases import small_release
 

@@ -25,8 +25,8 @@ from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
-from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.main import main
+from orchestr8.cli.output.operation_output import OutputPrinter
 from orchestr8.compose import for_release
 from orchestr8.compose.convert import convert
 from orchestr8.compose.file_versions import overwritten_files_warnings

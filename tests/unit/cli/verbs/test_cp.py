@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.verbs.cp import unpack
+from orchestr8.cli.objects.containers.cp import unpack
 
 Member = tuple[str, bytes, str]  # name, type, and content or link target
 FILE, LINK, HARD, DIRECTORY = tarfile.REGTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.DIRTYPE

@@ -11,12 +11,12 @@ from orchestr8.master import optional_features
 
 LOAD_ROLE = """
 import sys, orchestr8.__main__
-from orchestr8.cli.verbs import daemons
+from orchestr8.cli.hosts import daemons
 with daemons.loading_role():
     import orchestr8.{role}.main
 print(*sys.modules)
 """
-NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.verbs.masters", "orchestr8.cli.cluster"}
+NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.hosts.masters.membership", "orchestr8.cli.transport.cluster"}
 
 
 @pytest.mark.slow
@@ -31,6 +31,6 @@ def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[st
 
 @pytest.mark.slow
 def test_setup_commands_do_not_import_the_daemons() -> None:
-    script = "import sys, orchestr8.cli.verbs.init_new, orchestr8.worker.agent.masters.link; print(*sys.modules)"
+    script = "import sys, orchestr8.cli.hosts.setup.init_new, orchestr8.worker.agent.masters.link; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
     assert set(loaded) & {"orchestr8.worker.main", "orchestr8.worker.network.base", "orchestr8.api.kinds"} == set()

@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
+from orchestr8.cli.hosts import daemons
 from orchestr8.cli.main import main
-from orchestr8.cli.verbs import daemons
 from orchestr8.pki.kubeconfig_file import MergedKubeconfig
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from orchestr8.cli.verbs import doctor
+from orchestr8.cli.hosts.monitoring import doctor
 from orchestr8.doctor.host_checks import no_forwarding, slow_disk
 from orchestr8.doctor.model import CheckResult, Examination
 from orchestr8.doctor.report import HostAnswer, doctor_report

@@ -6,9 +6,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from orchestr8.cli.objects.containers.exec import relay
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels
-from orchestr8.cli.verbs.exec import relay
 from orchestr8.client.access import load
 from tests.support.cli.api_server import status
 from tests.support.cli.exec import PODS, ended, web_1

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from orchestr8.cli.builds.distribution import describe_progress
+from orchestr8.cli.data.image_distribution import describe_progress
 from tests.cluster.images import archives, server
 
 PATH, OBJECTS = "/orchestr8/v1/images", "/apis/orchestr8.io/v1/loadedimages"

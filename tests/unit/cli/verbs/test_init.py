@@ -10,8 +10,8 @@ from click.testing import CliRunner
 
 from orchestr8 import config
 from orchestr8.backup import recovery_keys
-from orchestr8.cli.host import adoption
-from orchestr8.cli.verbs.init import init
+from orchestr8.cli.hosts.setup import adoption
+from orchestr8.cli.hosts.setup.init import init
 from orchestr8.util.settings_sources import as_toml
 
 

@@ -14,9 +14,9 @@ from click.testing import CliRunner
 
 from orchestr8.backup import archive, new_cluster
 from orchestr8.backup.new_cluster import NewCluster
-from orchestr8.cli.verbs import init_restore
-from orchestr8.cli.verbs.init import init
-from orchestr8.cli.verbs.init_restore import print_next_steps
+from orchestr8.cli.hosts.setup import init_restore
+from orchestr8.cli.hosts.setup.init import init
+from orchestr8.cli.hosts.setup.init_restore import print_next_steps
 from orchestr8.config import load_master, load_worker
 from tests.support.backup import build
 

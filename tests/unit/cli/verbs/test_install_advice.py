@@ -3,8 +3,8 @@
 import pytest
 
 from orchestr8 import config
-from orchestr8.cli.host import units
-from orchestr8.cli.verbs.install import _next_steps
+from orchestr8.cli.hosts.local import units
+from orchestr8.cli.hosts.setup.install import _next_steps
 
 
 @pytest.mark.parametrize(

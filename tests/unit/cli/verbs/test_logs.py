@@ -9,8 +9,8 @@ import trio
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
-from orchestr8.cli.display.usage_history import sparkline
 from orchestr8.cli.main import main
+from orchestr8.cli.objects.inspect.usage_history import sparkline
 from tests.support.agent.world import container
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.logs.two_nodes import site

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.cli.verbs.node import TAINT
+from orchestr8.cli.hosts.nodes.node import TAINT
 
 PATH = "/api/v1/nodes/w1"
 OTHER = {"key": "example.com/k", "effect": "NoSchedule"}

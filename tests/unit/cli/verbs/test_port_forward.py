@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
+from orchestr8.cli.objects.containers.port_forward import _relay
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels
-from orchestr8.cli.verbs.port_forward import _relay
 from orchestr8.client.access import load
 from orchestr8.errors import Unavailable
 from tests.support.cli.exec import PODS

@@ -11,8 +11,8 @@ import pytest
 import trio
 from click.testing import CliRunner, Result
 
+from orchestr8.cli.hosts.masters import recover as verb
 from orchestr8.cli.main import main
-from orchestr8.cli.verbs import recover as verb
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.pki import ca, files
 from orchestr8.raft.files.disk import DirectoryDisk

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from orchestr8.cli.applications.scale import _scale
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.transport.http import ApiResponse
-from orchestr8.cli.verbs.scale import _scale
 from orchestr8.errors import Conflict
 
 

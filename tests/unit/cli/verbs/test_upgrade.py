@@ -6,9 +6,9 @@ import threading
 
 import pytest
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.release_source import release_file
-from orchestr8.cli.verbs import upgrade
+from orchestr8.cli.hosts.upgrade import command as upgrade
+from orchestr8.cli.hosts.upgrade.release_source import release_file
+from orchestr8.cli.output.failures import Failure
 from orchestr8.release.file import read_manifest
 from orchestr8.release.manifest import BadRelease
 from tests.fakes.releases import small_release

@@ -2,7 +2,7 @@
 
 import itertools
 
-from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.errors import NotFound, Unavailable
 from tests.support.cli.exec import PODS, web_1
 

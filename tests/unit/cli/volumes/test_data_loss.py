@@ -3,8 +3,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.cluster import ResourceRef
-from orchestr8.cli.volumes.data_loss import announce_deletion, announce_node_data, announce_scale_down
+from orchestr8.cli.objects.change.data_loss import announce_deletion, announce_node_data, announce_scale_down
+from orchestr8.cli.transport.cluster import ResourceRef
 from orchestr8.errors import Forbidden
 from tests.support.volumes.replicated_states import annotations as replication_annotations
 

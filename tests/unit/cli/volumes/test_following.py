@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.display.output import ProgressLine
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.progress import run_with_progress
+from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.output.printing import ProgressLine
 from orchestr8.errors import NotFound, Unavailable
 
 LINE = {"operation": "restore-data-x", "namespace": "shop", "bytes": 0, "total": 0, "isNew": True}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.cli.volumes.listing import _orphan_warnings
+from orchestr8.cli.data.volumes.listing import _orphan_warnings
 
 
 def test_an_orphan_that_cannot_be_measured_is_not_called_empty():

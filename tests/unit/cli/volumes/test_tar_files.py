@@ -11,8 +11,8 @@ import tarfile
 
 import pytest
 
-from orchestr8.cli.failures import Failure
-from orchestr8.cli.volumes.tar_files import LocalArchive
+from orchestr8.cli.data.volumes.tar_files import LocalArchive
+from orchestr8.cli.output.failures import Failure
 from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck, archive_end
 
 

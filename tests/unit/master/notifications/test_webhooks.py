@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.cli.verbs import notify
+from orchestr8.cli.hosts.monitoring import notify
 from orchestr8.errors import Unavailable
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.formats import FORMATS

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orchestr8.api.operation import BUILD_LOG, WARNING
-from orchestr8.cli.display.operation_output import OutputPrinter
+from orchestr8.cli.output.operation_output import OutputPrinter
 from orchestr8.master.operations.output import with_lines
 
 

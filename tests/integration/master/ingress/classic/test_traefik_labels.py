@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 
-from orchestr8.cli.from_docker.engine import EngineClient
+from orchestr8.cli.applications.compose.from_docker.engine import EngineClient
 from orchestr8.compose.files import Options
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.traefik_setup import find_setup, read_setup

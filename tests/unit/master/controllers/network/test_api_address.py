@@ -15,7 +15,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ingress import Ingress, IngressRule, IngressSpec
 from orchestr8.api.network.service import Endpoint, EndpointSlice
 from orchestr8.api.pods.pod import Pod
-from orchestr8.cli.deployment.site import site_summary
+from orchestr8.cli.objects.site import site_summary
 from orchestr8.master.controllers.network import api_address
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence
 from orchestr8.master.controllers.node.host_loss import SimulatedHeartbeats

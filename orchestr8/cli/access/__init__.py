@@ -1,0 +1,1 @@
+"""The commands for logins, permissions, certificates, keys and the audit log."""

@@ -1,0 +1,1 @@
+"""The `certificate` command: the cluster's CA, and ACME."""

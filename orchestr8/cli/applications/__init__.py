@@ -1,0 +1,1 @@
+"""The commands that build, release, scale and roll back applications."""

@@ -1,0 +1,1 @@
+"""Builds a directory into an image, and the `image` command."""

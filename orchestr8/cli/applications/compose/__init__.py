@@ -1,0 +1,1 @@
+"""The `compose` command, and the release of a Compose project."""

@@ -1,0 +1,1 @@
+"""The `database` command, and the work behind `deploy --database`."""

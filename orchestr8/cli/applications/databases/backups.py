@@ -1,0 +1,119 @@
+"""The commands that list a database's backups and restore it."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from orchestr8.cli.applications.databases.lookup import DATABASES_PATH, find_database
+from orchestr8.cli.data.volumes.backups import warn_of_damage
+from orchestr8.cli.data.volumes.common import claim_path
+from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
+from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.options.arguments import output_option, yes_option
+from orchestr8.cli.options.cluster import with_cluster
+from orchestr8.cli.options.completion import complete_names
+from orchestr8.cli.options.times import AT_HELP, format_time, parse_time
+from orchestr8.cli.output import printing
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.output.wrapping import confirm, echo
+from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.errors import Forbidden, NotFound
+from orchestr8.util.sizes import format_size
+
+_name_argument = click.argument("name", metavar="NAME", shell_complete=complete_names("deployments"))
+
+
+@click.command(epilog="\b\nExamples:\n  orchestr8 database list-backups db\n")
+@_name_argument
+@output_option
+@with_cluster
+def list_backups(cluster: Cluster, name: str, output_format: str | None) -> None:
+    """List a database's backups and restorable times.
+
+    The list includes the backups from before a major upgrade.
+    """
+    found = _request(cluster, find_database(cluster, name).name, "backups", None)
+    if output_format:
+        printing.show_object(found, output_format)
+    elif not found["backups"]:
+        echo(f"Database {name} has no backups yet. They begin soon after the cluster has a backup target.", err=True)
+    else:
+        printing.TextTable(("id", "time", "size", "claim")).show(
+            (each["id"], format_time(each["at"]), format_size(each["sizeBytes"]), each["claim"])
+            for each in found["backups"]
+        )
+        for start, end in found["ranges"]:
+            echo(f"Any second from {format_time(start)} to {format_time(end)}")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 database restore db --at 14:31:59
+  orchestr8 database restore db --from 3f9c21ab
+"""
+)
+@_name_argument
+@click.option("--at", metavar="TIME", help=AT_HELP)
+@click.option("--from", "source", metavar="ID", help="The ID of a backup; default: latest.")
+@click.option("--image", default="", metavar="IMAGE", help="Image for another major version; default: its earlier one.")
+@yes_option
+@timeout_option
+@with_cluster
+def restore(
+    cluster: Cluster, name: str, at: str | None, source: str | None, image: str, yes: bool, wait_seconds: float
+) -> None:
+    """Restore a database to a time or from a backup.
+
+    PostgreSQL returns to the exact second, with the major version that it had then. MariaDB and Valkey return to the
+    nearest earlier snapshot or backup. The replaced data goes to the trash.
+    """
+    if source == "" or (at is not None and source):
+        raise click.UsageError("specify either --at TIME or --from ID")
+    body, database = {"source": source or "latest"}, find_database(cluster, name)
+    path = claim_path(cluster, database.claim, "restore")
+    if at is not None:
+        body["at"] = parse_time(at, cluster.clock.now()).isoformat()
+        echo(f"--at {at} means {format_time(body['at'])}", err=True)
+    if body == {"source": "latest"}:
+        plan = run_with_progress(cluster, path, {**body, "dryRun": True}, "") | {"claim": database.claim}
+        body["source"] = plan["source"]
+        warn_of_damage(plan, plan["source"])
+    else:
+        plan = _request(cluster, name, "restore-plan", body | {"image": image})
+    if plan["note"]:
+        echo(f"note: {plan['note']}", err=True)
+    state = f"as of {format_time(plan['at'])}" + (f", with {plan['image']}" if plan["claim"] != database.claim else "")
+    if not yes:
+        confirm(f"This restarts database {name} {state}. Its present data goes to the trash. Continue?")
+    if plan["claim"] != database.claim:
+        _request(cluster, name, "restore", body | {"claim": plan["claim"], "image": plan["image"]})
+    else:
+        with waiting_for_pods(cluster, database.claim, wait_seconds):
+            run_with_progress(cluster, path, body, "restored")
+    echo(f"restored database {name} {state}")
+
+
+def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
+    """Describe the archive of each claim that has one. An earlier master reports none."""
+    described = {}
+    with suppress(NotFound, Forbidden):
+        for claim, archive in cluster.api.get(f"{DATABASES_PATH}/{namespace}").get("archives", {}).items():
+            if archive.get("epoch") and (ranges := archive.get("ranges")):
+                end = format_time(archive["lateSince"]) if "lateSince" in archive else "now"
+                described[claim] = f"{format_time(ranges[0][0])} to {end}{', with gaps' if ranges[1:] else ''}"
+            elif archive.get("epoch"):
+                described[claim] = "known after the next backup"
+    return described
+
+
+def _request(cluster: Cluster, name: str, verb: str, body: dict[str, str] | None) -> Any:
+    try:
+        return run_with_progress(cluster, f"{DATABASES_PATH}/{cluster.namespace}/{name}/{verb}", body, "restored")
+    except NotFound as error:
+        if "could not find the requested resource" not in error.message:
+            raise
+        raise Failure("the connected master is too old for this command", "run `orchestr8 upgrade`") from error

@@ -1,0 +1,1 @@
+"""The `deploy` command and its steps. Start reading at command.py."""

@@ -1,0 +1,1 @@
+"""The `rollout` and `rollback` commands."""

@@ -1,0 +1,88 @@
+"""The revision list, prompt and diff of `orchestr8 rollout undo`."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.cli.objects.workloads.rollouts import no_earlier_revision, revisions_of
+from orchestr8.cli.output import printing
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
+from orchestr8.errors import Forbidden, NotFound
+
+Row = dict[str, Any]
+
+
+def fetch_revisions(cluster: Cluster, item: ResourceRef) -> list[Row]:
+    try:
+        path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
+        return list(cluster.api.get(path)["revisions"])
+    except (NotFound, Forbidden):
+        # Older masters lack this endpoint. If the workload or a permission is missing, these requests report it.
+        revisions = sorted(revisions_of(cluster, cluster.get(item)).values(), key=lambda each: -each.number)
+    printing.print_warnings(["this master runs an older version that does not record authors or health"])
+    return [
+        {"number": each.number, "isCurrent": each.is_current, "images": each.images, "changeCause": each.change_cause}
+        for each in revisions
+    ]
+
+
+def print_revisions(rows: list[Row]) -> None:
+    printing.TextTable(["Revision", "Healthy", "Images", "Author", "Age", "Change-Cause"]).show(
+        [
+            f"{row['number']} (current)" if row["isCurrent"] else row["number"],
+            _format_health(row),
+            ",".join(row["images"]),
+            row.get("author") or "unknown",
+            printing.age_of(row["since"]) if row.get("since") else "unknown",
+            row["changeCause"],
+        ]
+        for row in rows
+    )
+
+
+def _format_health(row: Row) -> str:
+    if outcome := row.get("outcome"):
+        return str(outcome)
+    if seconds := row.get("healthySeconds"):
+        return ("over " if row["isOlder"] else "") + printing.format_age(seconds)
+    return "unknown" if seconds is None or row["isOlder"] else "never"
+
+
+def choose_revision(item: ResourceRef, rows: list[Row], *, asks: bool) -> int:
+    """Return the suggested revision, or prompt for one.
+
+    The prompt fails without a terminal, so that a script does not assume that it rolled back.
+    """
+    offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
+    if not offered:
+        raise no_earlier_revision(item, [row["number"] for row in rows])
+    if not asks:
+        return int(offered[0])
+    if not has_terminal():
+        command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
+        raise Failure("nothing was changed because no revision was specified", command, exit_code=2)
+    return int(click.prompt("\nRevision", type=click.Choice(offered), default=offered[0], show_choices=False))
+
+
+def has_terminal() -> bool:
+    return sys.stdin.isatty()
+
+
+def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
+    """Print the diff between the current pod template and that of a revision."""
+    from orchestr8.applications.rollback import restored_template
+    from orchestr8.compose.membership import application_of
+    from orchestr8.manifests import yaml_values
+
+    is_application = application_of(workload["metadata"].get("labels") or {})
+    restored = restored_template(workload, revision) if is_application else revision.template
+    current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], restored))
+    printing.print_difference(current, target, "current", f"revision {revision.number}")
+    if current == target:
+        click.echo("This revision has the same template as the current one.")

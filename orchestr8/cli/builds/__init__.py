@@ -1,1 +1,0 @@
-"""Builds a directory into an image, and distributes images without a registry."""

@@ -1,0 +1,1 @@
+"""The `backup` command, for the cluster's state and the backup target."""

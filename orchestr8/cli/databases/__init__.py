@@ -1,1 +1,0 @@
-"""The work behind `orchestr8 database` and `deploy --database`."""

@@ -1,1 +1,0 @@
-"""Terminal output: tables, output formats, progress and hints."""

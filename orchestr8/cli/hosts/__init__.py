@@ -1,0 +1,1 @@
+"""The commands that set up hosts, and operate the cluster that they form."""

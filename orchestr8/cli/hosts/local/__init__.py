@@ -1,0 +1,1 @@
+"""orchestr8's files on this host: the binary, packages, units and credentials."""

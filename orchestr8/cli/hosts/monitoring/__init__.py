@@ -1,0 +1,1 @@
+"""The commands that report the cluster's health: `status`, `doctor`, `notify` and `monitoring`."""

@@ -1,0 +1,1 @@
+"""The commands that drain, change and remove nodes, and inspect their network."""

@@ -1,0 +1,237 @@
+"""The `cordon`, `uncordon` and `drain` commands."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from orchestr8.api.cluster.drain import DrainParameters
+from orchestr8.api.well_known import BY_USER, CORDONED_BY
+from orchestr8.cli.hosts.nodes import drains
+from orchestr8.cli.hosts.nodes.evictions import Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
+from orchestr8.cli.hosts.nodes.volume_copies import CopyWaiter
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.options.cluster import with_cluster
+from orchestr8.cli.options.completion import complete_names
+from orchestr8.cli.output.failures import UNREACHABLE, Failure
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
+from orchestr8.cli.transport.http import STRATEGIC
+from orchestr8.errors import BadRequest, NotFound
+
+_nodes = click.argument("nodes", nargs=-1, metavar="NODE...", shell_complete=complete_names("nodes"))
+_selector = click.option("-l", "--selector", metavar="LABELS", help="Select nodes by label.")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 cordon w1         # Schedule no new pods on w1; existing pods keep running
+  orchestr8 cordon -l rack=3  # Cordon nodes by label
+"""
+)
+@_nodes
+@_selector
+@with_change_options
+@with_cluster
+def cordon(cluster: Cluster, nodes: tuple[str, ...], selector: str | None, sender: ChangeSender) -> None:
+    """Mark nodes as unschedulable."""
+    _set_schedulable(cluster, _selected_nodes(cluster, nodes, selector), sender, is_schedulable=False)
+
+
+@click.command(
+    epilog="""\b
+Example:
+  orchestr8 uncordon w1  # Allow new pods on w1 again
+"""
+)
+@_nodes
+@_selector
+@with_change_options
+@with_cluster
+def uncordon(cluster: Cluster, nodes: tuple[str, ...], selector: str | None, sender: ChangeSender) -> None:
+    """Mark nodes as schedulable."""
+    _set_schedulable(cluster, _selected_nodes(cluster, nodes, selector), sender, is_schedulable=True)
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  # Evict all pods before maintenance
+  orchestr8 drain w1 --ignore-daemonsets --delete-emptydir-data
+  # Allow pods again afterwards
+  orchestr8 uncordon w1
+  # Show where each pod would move and what would delay it
+  orchestr8 drain w1 --ignore-daemonsets --dry-run
+  # Drain the node, reboot it, wait for it and uncordon it
+  orchestr8 drain w1 --reboot
+  # Do the same for several nodes, one at a time
+  orchestr8 drain -l rack=3 --reboot
+  # Follow it again after the terminal was lost
+  orchestr8 rollout follow node/w1
+"""
+)
+@_nodes
+@_selector
+@click.option("--reboot", is_flag=True, help="Reboot and uncordon the node afterwards; implies --ignore-daemonsets.")
+@click.option("--follow", is_flag=True, hidden=True, help="Former name of `rollout follow`.")
+@click.option("--cancel", is_flag=True, hidden=True, help="Former name of `rollout cancel`.")
+@click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
+@click.option("--ignore-daemonsets", is_flag=True, help="Leave DaemonSet pods on the node.")
+@click.option("--ignore-replication", is_flag=True, help="Do not wait until replicated volumes are Protected.")
+@click.option(
+    "--delete-emptydir-data", is_flag=True, help="Also evict pods with emptyDir volumes, whose data will be lost."
+)
+@click.option("--force", is_flag=True, help="Also evict pods without a controller, which will not be recreated.")
+@click.option("--grace-period", type=int, default=-1, metavar="SECONDS", help="Seconds that a pod gets to terminate.")
+@click.option("--timeout", default="0s", metavar="TIME", help="How long to wait for each node; default: no limit.")
+@click.option("--disable-eviction", is_flag=True, help="Delete pods regardless of disruption budgets.")
+@click.option(
+    "--skip-wait-for-delete-timeout",
+    type=int,
+    default=0,
+    metavar="SECONDS",
+    help="Do not wait for pods that are this many seconds past their deletion time.",
+)
+@with_change_options
+@with_cluster
+def drain(
+    cluster: Cluster,
+    nodes: tuple[str, ...],
+    selector: str | None,
+    reboot: bool,
+    follow: bool,
+    cancel: bool,
+    pod_selector: str | None,
+    ignore_daemonsets: bool,
+    ignore_replication: bool,
+    delete_emptydir_data: bool,
+    force: bool,
+    grace_period: int,
+    timeout: str,
+    disable_eviction: bool,
+    skip_wait_for_delete_timeout: int,
+    sender: ChangeSender,
+) -> None:
+    """Evict all pods from nodes, respecting disruption budgets.
+
+    If a node has a current copy of a replicated volume, the drain first waits until that volume is Protected. The
+    leader does the work, so the drain continues if this command is interrupted or its host reboots. To stop it, run
+    `orchestr8 rollout cancel node/NAME`.
+    """
+    if follow or cancel:
+        if (follow and cancel) or selector or sender.is_dry:
+            raise click.UsageError("--follow and --cancel cannot be combined with each other, -l or --dry-run")
+        drains.cancel_drains(cluster, nodes) if cancel else drains.follow_drains(cluster, nodes, sender)
+        return
+    try:
+        seconds, items = duration_seconds(timeout), _selected_nodes(cluster, nodes, selector)
+    except NotFound:
+        if reboot and nodes and drains.leader_runs_drains(cluster):  # it explains a master that is not a node
+            drains.check_drain(
+                cluster, DrainParameters(nodes=tuple(dict.fromkeys(map(_node_name, nodes))), reboot=True)
+            )
+        raise
+    if not items:
+        return
+    options = DrainParameters(
+        nodes=tuple(dict.fromkeys(each.name for each in items)),
+        reboot=reboot,
+        pod_selector=pod_selector or "",
+        force=force,
+        ignore_daemon_sets=ignore_daemonsets,
+        ignore_replication=ignore_replication,
+        delete_empty_dir_data=delete_emptydir_data,
+        disable_eviction=disable_eviction,
+        grace_seconds=grace_period,
+        timeout_seconds=seconds,
+        forget_after_seconds=skip_wait_for_delete_timeout,
+    )
+    copies = None if ignore_replication else CopyWaiter(cluster, "--ignore-replication")
+    removal = PodRemoval(
+        cluster, grace_period, seconds, not disable_eviction, sender.is_server_dry_run, options.rules, copies
+    )
+    is_supported = drains.leader_runs_drains(cluster)
+    if is_supported and not sender.is_dry:
+        drains.run_drain(removal, options, sender)
+    elif not reboot:
+        _drain(cluster, items, pod_selector, removal, sender)
+    elif not is_supported:
+        raise Failure(
+            "nothing was changed, because the masters run an earlier version, which cannot reboot hosts by itself",
+            "finish the upgrade with `orchestr8 upgrade`, or drain without --reboot, reboot the host and uncordon it",
+            UNREACHABLE,
+        )
+    else:
+        drains.check_drain(cluster, options)
+        for item in items:
+            _drain(cluster, [item], pod_selector, removal, sender)
+            sender.show(item, cluster.get(item), "rebooted and uncordoned")
+
+
+def _drain(
+    cluster: Cluster, items: Sequence[ResourceRef], pod_selector: str | None, removal: PodRemoval, sender: ChangeSender
+) -> None:
+    """Drain without the leader: cordon all nodes, then drain them one at a time, continuing after a failure."""
+    _set_schedulable(cluster, items, sender, is_schedulable=False)
+    failed: list[Failure] = []
+    simulated_moves: list[Pod] = []  # pods that the dry run treats as already moved
+    for item in items:
+        try:
+            pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
+            print_forecast(removal, [each.name for each in items], pods, simulated_moves)
+            if sender.is_dry and removal.copies is not None:
+                removal.copies.print_forecast(item.name)
+            print_dry_run(pods) if sender.is_local else removal.run(item.name, pods, pod_selector)
+        except Failure as failure:
+            failed.append(failure)
+            failure.show()
+        else:
+            simulated_moves += pods if sender.is_dry else []
+            sender.show(item, cluster.get(item), "drained")
+    if failed:
+        raise SystemExit(failed[0].exit_code)
+
+
+def _selected_nodes(cluster: Cluster, names: Sequence[str], selector: str | None) -> list[ResourceRef]:
+    """Return references to the selected nodes, after checking that all of them exist."""
+    resource = cluster.find("nodes")
+    if bool(names) == bool(selector):
+        raise BadRequest("specify nodes by name or with -l LABELS" + ("" if selector is None else ", not both"))
+    if selector:
+        nodes = cluster.list(resource, None, labelSelector=selector)
+        return [ResourceRef(resource, node["metadata"]["name"]) for node in nodes]
+    items = [ResourceRef(resource, _node_name(name)) for name in names]
+    for item in items:
+        cluster.get(item)
+    return items
+
+
+def _node_name(argument: str) -> str:
+    return argument.removeprefix("node/").removeprefix("nodes/")
+
+
+def _set_schedulable(
+    cluster: Cluster, items: Sequence[ResourceRef], sender: ChangeSender, *, is_schedulable: bool
+) -> None:
+    done = "uncordoned" if is_schedulable else "cordoned"
+    for item in items:
+        node = cluster.get(item)
+        if is_schedulable != bool(node["spec"].get("unschedulable")):
+            if (
+                not is_schedulable
+                and not sender.is_local
+                and CORDONED_BY in (node["metadata"].get("annotations") or {})
+            ):
+                # The reboot that has cordoned the node would otherwise uncordon it.
+                kept = {"metadata": {"annotations": {CORDONED_BY: BY_USER}}}
+                node = sender.send(cluster, "PATCH", cluster.path(item), kept, content_type=STRATEGIC)
+            sender.show(item, node, f"already {done}")
+            continue
+        if not sender.is_local:
+            change: dict[str, Any] = {"spec": {"unschedulable": None if is_schedulable else True}}
+            if CORDONED_BY in (node["metadata"].get("annotations") or {}):
+                change["metadata"] = {"annotations": {CORDONED_BY: None if is_schedulable else BY_USER}}
+            node = sender.send(cluster, "PATCH", cluster.path(item), change, content_type=STRATEGIC)
+        sender.show(item, node, done)

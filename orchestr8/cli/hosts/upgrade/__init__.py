@@ -1,0 +1,1 @@
+"""The `upgrade` command, and root's part of upgrades and reboots."""

@@ -1,1 +1,0 @@
-"""The Prometheus rules and Grafana dashboard that `orchestr8 monitoring` prints."""

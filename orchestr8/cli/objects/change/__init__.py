@@ -1,0 +1,1 @@
+"""The commands that apply, edit and delete objects."""

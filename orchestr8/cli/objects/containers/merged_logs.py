@@ -1,0 +1,64 @@
+"""Print the log stream that a master merges from many pods (master/logs/)."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from orchestr8 import errors
+from orchestr8.cli.output.failures import NOT_FOUND, Failure, failure
+from orchestr8.cli.output.wrapping import echo
+from orchestr8.cli.transport.cluster import Cluster, split_lines
+from orchestr8.client.resources import with_query
+from orchestr8.util.terminal_text import program_output
+
+Event = dict[str, Any]
+
+
+def open_merged(cluster: Cluster, query: Mapping[str, Any]) -> Iterator[Event]:
+    """Yield the events of the stream. If the master rejects the request, reading the first event raises."""
+    path = with_query(f"/orchestr8/v1/logs/namespaces/{cluster.namespace}", dict(query))
+    return map(json.loads, split_lines(cluster.api.stream(path)))
+
+
+def print_merged(
+    events: Iterator[Event],
+    *,
+    prefix: bool,
+    timestamps: bool,
+    limit_bytes: int | None,
+    read_older_node: Callable[[str], None] | None,
+) -> list[Failure]:
+    """Print the log lines and any failures, and return the failures. Prefix lines once a second container appears.
+
+    ``read_older_node`` handles a node whose worker is too old to merge logs. Without it, such a node is a failure.
+    """
+    out, left_bytes = program_output(sys.stdout), limit_bytes
+    first_source: tuple[str, str] | None = None
+    failed: list[Failure] = []
+    for event in events:
+        if event["type"] == "line":
+            head = f"[{event['pod']}/{event['container']}] " if prefix else ""
+            head += f"{event['time']} " if timestamps else ""
+            data = f"{head}{event['text']}\n".encode(errors="surrogateescape")[:left_bytes]
+            out.write(data)
+            out.flush()
+            if left_bytes is not None and not (left_bytes := left_bytes - len(data)):
+                break
+        elif event["type"] == "source":
+            first_source = first_source or (event["pod"], event["container"])
+            prefix = prefix or first_source != (event["pod"], event["container"])
+        elif event["type"] == "note" and event["code"] == errors.OlderWorker.code and read_older_node is not None:
+            read_older_node(event["node"])
+        elif event["type"] == "note" and event["code"]:
+            failed.append(failure(errors.from_code(event["code"], event["message"])))
+            failed[-1].show()
+        elif event["type"] == "note":
+            echo(event["message"], err=True)
+    if not (first_source or failed or read_older_node):
+        message = "no pod with logs was found; --deleted includes deleted pods, by default for 7 days"
+        failed.append(Failure(message, exit_code=NOT_FOUND))
+        failed[-1].show()
+    return failed

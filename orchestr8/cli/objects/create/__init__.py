@@ -1,0 +1,1 @@
+"""The `create` command, with one module for each group of kinds."""

@@ -1,0 +1,1 @@
+"""The commands that list, describe and explain objects, and show their history."""

@@ -1,0 +1,103 @@
+"""The `rollout follow` and `rollout cancel` commands, which serve every type of operation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import click
+
+from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
+from orchestr8.api.operation import PLURAL
+from orchestr8.cli.objects.operations.progress import RECONNECT_LIMIT_SECONDS, operation_path, run_with_progress
+from orchestr8.cli.objects.operations.releases import print_site, resolve_releases
+from orchestr8.cli.options.cluster import with_cluster
+from orchestr8.cli.options.completion import complete_names
+from orchestr8.cli.output.failures import NOT_FOUND, Failure
+from orchestr8.cli.output.wrapping import echo
+from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.errors import Conflict, Forbidden, NotFound
+from orchestr8.util.terminal_text import sanitized
+
+DRAINS_PATH = "/orchestr8/v1/drains"
+DRAIN_RECONNECT_SECONDS = 900.0  # the only master may be rebooting
+_what = click.argument("what", metavar="OPERATION | app/NAME | node/NAME", shell_complete=complete_names(PLURAL))
+
+
+@click.command()
+@_what
+@with_cluster
+def follow(cluster: Cluster, what: str) -> None:
+    """Wait for an operation, or show its result.
+
+    An operation is a release, drain, clone, database upgrade, backup, restore, move or rollback, and
+    `orchestr8 get operations -A` lists them. app/NAME or deploy/NAME selects its releases, and node/NAME a node's
+    drains. If the operation fails, so does this command.
+    """
+    namespace, names = _resolve(cluster, what, or_last=True)
+    seconds = DRAIN_RECONNECT_SECONDS if namespace == DRAIN_NAMESPACE else RECONNECT_LIMIT_SECONDS
+    for name in names:
+        result = run_with_progress(cluster, operation_path(namespace, name), None, "copied", reconnect_seconds=seconds)
+        echo(f"operation {name} succeeded")
+        print_site(cluster, result)
+
+
+@click.command()
+@_what
+@with_cluster
+def cancel(cluster: Cluster, what: str) -> None:
+    """Cancel an operation, and wait until it is undone.
+
+    `orchestr8 get operations -A` lists the names. app/NAME or deploy/NAME selects its running and waiting releases,
+    and node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command
+    then fails.
+    """
+    namespace, names = _resolve(cluster, what, or_last=False)
+    denial: Forbidden | None = None
+    for name in reversed(names):  # otherwise the next one would start
+        try:
+            if not cancel_operation(cluster, namespace, name):
+                raise Conflict(f"operation {name} has succeeded, because it was too late to cancel it")
+        except Forbidden as error:  # a teammate's release must not keep users from cancelling their own
+            denial = error
+    if denial is not None:
+        raise denial
+
+
+def cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:
+    """Wait until the operation is undone. Return False if it has succeeded instead."""
+    try:
+        run_with_progress(cluster, f"{operation_path(namespace, name)}/cancel", {}, "copied")
+    except Conflict as error:
+        if not error.message.startswith(f"operation {name} was cancelled"):
+            raise
+        echo(sanitized(error.message))
+        return True
+    return False
+
+
+def resolve_drains(cluster: Cluster, names: Sequence[str], *, or_last: bool) -> list[str]:
+    """Return the unfinished drains with one of these names or nodes, oldest first. Without names, return all.
+
+    With ``or_last``, return the newest drain if all have finished.
+    """
+    wanted = {name.removeprefix("node/").removeprefix("nodes/") for name in names}
+    items = cluster.api.get(DRAINS_PATH)["items"]
+    found = [each for each in items if not wanted or wanted & {each["name"], *each["parameters"]["nodes"]}]
+    if chosen := [each for each in found if not each["isFinished"]] or (found[-1:] if or_last else []):
+        return [each["name"] for each in chosen]
+    hint = f"to list the drains of the last two days: orchestr8 get operations -n {DRAIN_NAMESPACE}"
+    raise Failure(f"no such drain {'was found' if or_last else 'is running'}", hint, NOT_FOUND)
+
+
+def _resolve(cluster: Cluster, what: str, *, or_last: bool) -> tuple[str, list[str]]:
+    """Return the namespace and the names of the operations that ``what`` selects. A drain needs no -n."""
+    kind, _, name = what.rpartition("/")
+    plural = cluster.find(kind).plural if kind else PLURAL
+    if plural == "nodes":
+        return DRAIN_NAMESPACE, resolve_drains(cluster, [name], or_last=or_last)
+    if plural == PLURAL and cluster.explicit_namespace is None:
+        with suppress(NotFound, Forbidden):  # an earlier master lacks the route
+            if any(each["name"] == name for each in cluster.api.get(DRAINS_PATH)["items"]):
+                return DRAIN_NAMESPACE, [name]
+    return cluster.namespace, resolve_releases(cluster, what, or_last=or_last)

@@ -1,0 +1,1 @@
+"""Lookup of applications, Compose projects, rollouts and pods."""

@@ -1,0 +1,1 @@
+"""Terminal output: tables, output formats, progress, hints and errors."""
