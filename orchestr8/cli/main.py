@@ -35,8 +35,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "delete": ("objects.change.delete", "Delete objects by name, label or file"),
         "dashboard": ("access.dashboard", "Print a login link for the web dashboard"),
     },
-    "Deploy applications": {
-        "apply": ("objects.change.apply", "Create or update objects from manifest files"),
+    "Applications": {
         "database": ("applications.databases.command", "Run PostgreSQL, MariaDB or Valkey with backups"),
         "run": ("applications.run", "Run an image in a single pod"),
         "expose": ("applications.expose", "Create a Service for a workload or pod"),
@@ -47,7 +46,15 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "source": ("applications.source", "Sync objects from a Git repository"),
         "image": ("applications.builds.command", "Load, list and remove images without a registry"),
     },
-    "Create and edit objects": {
+    "Data": {
+        "volume": ("data.volumes.command", "List, back up, restore and move persistent volumes"),
+        "backup": ("data.backups.command", "Create, list, verify, download and restore backups"),
+        "clone": ("data.clone", "Copy a namespace with its data, for testing"),
+        "export": ("data.exports.export", "Export all user-created objects to one manifest file"),
+        "import": ("data.exports.import_file", "Import the objects of an exported cluster"),
+    },
+    "Objects: create and change": {
+        "apply": ("objects.change.apply", "Create or update objects from manifest files"),
         "create": ("objects.create.command", "Create objects from files or arguments"),
         "edit": ("objects.change.edit", "Edit objects in an editor"),
         "set": ("objects.change.set", "Set a workload's image, environment or resources"),
@@ -57,20 +64,26 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "annotate": ("objects.change.label", "Add, change or remove annotations"),
         "diff": ("objects.change.diff", "Show what apply would change, or what changed"),
         "revert": ("objects.inspect.history", "Restore any object from its history, even if deleted"),
-        "wait": ("objects.inspect.wait", "Wait until objects meet a condition"),
     },
-    "Troubleshoot": {
-        "doctor": ("hosts.monitoring.doctor", "Check hosts for problems and suggest fixes"),
+    "Objects: inspect and debug": {
         "events": ("objects.inspect.events", "List recent events"),
         "top": ("objects.inspect.top", "Show the CPU and memory usage of nodes or pods"),
         "history": ("objects.inspect.history", "Show who changed or deleted objects"),
         "timeline": ("objects.inspect.history", "Show what happened to a workload, node or namespace"),
+        "wait": ("objects.inspect.wait", "Wait until objects meet a condition"),
         "debug": ("objects.containers.debug", "Debug a pod or node with a temporary container"),
         "attach": ("objects.containers.exec", "Attach to a running container"),
         "port-forward": ("objects.containers.port_forward", "Forward local ports to a pod"),
         "cp": ("objects.containers.cp", "Copy files to or from a container"),
     },
-    "Set up a cluster": {
+    "Objects: reference and kubectl": {
+        "example": ("objects.create.command", "Print the manifest of an example application"),
+        "explain": ("objects.inspect.api_resources", "Show the documentation of a resource and its fields"),
+        "api-resources": ("objects.inspect.api_resources", "List the API resources that the cluster supports"),
+        "api-versions": ("objects.inspect.api_resources", "List the API versions that the cluster supports"),
+        "kubectl": ("objects.kubectl", "Run kubectl with the same kubeconfig"),
+    },
+    "Hosts: set up": {
         "up": ("hosts.daemons", "Run a single-host cluster in the foreground"),
         "master": ("hosts.daemons", "Set up, run and manage masters"),
         "worker": ("hosts.daemons", "Run or stop this host's worker"),
@@ -80,27 +93,25 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "cluster": ("hosts.remote.command", "Create, extend, upgrade or destroy a cluster over SSH"),
         "install": ("hosts.setup.install", "Install orchestr8, its dependencies and systemd units"),
         "uninstall": ("hosts.setup.uninstall", "Remove the systemd units, or all of orchestr8"),
+        "completion": ("hosts.shell.command", "Print the completion script for your shell"),
     },
-    "Manage nodes": {
+    "Hosts: maintain": {
+        "upgrade": ("hosts.upgrade.command", "Upgrade or roll back every host in the cluster"),
         "drain": ("hosts.nodes.drain", "Evict all pods from a node, and optionally reboot it"),
         "cordon": ("hosts.nodes.drain", "Mark a node as unschedulable"),
         "uncordon": ("hosts.nodes.drain", "Mark a node as schedulable"),
         "taint": ("hosts.nodes.taint", "Add or remove node taints"),
         "node": ("hosts.nodes.node", "Remove or fence a node, or change its roles"),
-    },
-    "Operate the cluster": {
-        "upgrade": ("hosts.upgrade.command", "Upgrade or roll back every host in the cluster"),
-        "backup": ("data.backups.command", "Create, list, verify, download and restore backups"),
-        "volume": ("data.volumes.command", "List, back up, restore and move persistent volumes"),
-        "clone": ("data.clone", "Copy a namespace with its data, for testing"),
-        "export": ("data.exports.export", "Export all user-created objects to one manifest file"),
-        "import": ("data.exports.import_file", "Import the objects of an exported cluster"),
         "whatif": ("hosts.nodes.whatif", "Simulate a drain, host failure, scale-up or apply"),
         "network": ("hosts.nodes.network", "Inspect the network, rotate keys and open ports"),
+    },
+    "Hosts: monitor": {
+        "doctor": ("hosts.monitoring.doctor", "Check hosts for problems and suggest fixes"),
         "notify": ("hosts.monitoring.notify", "Send alerts by webhook or email"),
         "monitoring": ("hosts.monitoring.command", "Print Prometheus alert rules or a Grafana dashboard"),
+        "version": ("hosts.monitoring.status", "Show the client and cluster versions"),
     },
-    "Security and access": {
+    "Access": {
         "login": ("access.login.command", "Log in to a cluster with single sign-on"),
         "logout": ("access.login.command", "Delete the tokens that `login` saved"),
         "kubeconfig": ("access.kubeconfig", "Create a kubeconfig for a user (run on a master)"),
@@ -108,15 +119,6 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "certificate": ("access.certificates.command", "Approve requests, rotate the CA and revoke access"),
         "secrets": ("access.secrets", "Rotate the keys that encrypt cluster state on disk"),
         "audit": ("access.audit", "Search the audit logs of all masters"),
-    },
-    "Other commands": {
-        "example": ("objects.create.command", "Print the manifest of an example application"),
-        "explain": ("objects.inspect.api_resources", "Show the documentation of a resource and its fields"),
-        "api-resources": ("objects.inspect.api_resources", "List the API resources that the cluster supports"),
-        "api-versions": ("objects.inspect.api_resources", "List the API versions that the cluster supports"),
-        "kubectl": ("objects.kubectl", "Run kubectl with the same kubeconfig"),
-        "completion": ("hosts.shell.command", "Print the completion script for your shell"),
-        "version": ("hosts.monitoring.status", "Show the client and cluster versions"),
     },
 }
 # alias -> (module, the command that it stands for). Aliases are not offered by completion.

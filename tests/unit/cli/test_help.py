@@ -39,6 +39,12 @@ def test_every_command_is_in_exactly_one_short_section():
     assert max(map(len, sections)) <= 10
 
 
+def test_a_section_is_named_after_the_package_of_its_commands():
+    _, *by_subject, _ = help_sections().items()
+    for title, names in by_subject:
+        assert {VERBS[name][0].split(".")[0] for name in names} == {title.split(":")[0].lower()}
+
+
 def test_every_summary_fits_on_one_line_of_an_80_column_terminal():
     text = CliRunner().invoke(main, ["--help"], terminal_width=78).stdout
     assert [summary for _, summary in VERBS.values() if summary not in text] == []
