@@ -26,11 +26,11 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.operations.concealment import conceal, reveal
-from orchestr8.master.sources import record
 from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
-from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec
+from orchestr8.master.sources.record import FollowedApplication, Source
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.sources.route import store_source
+from orchestr8.master.sources.spec import SourceSpec, check_branch_pattern, checked_spec, without_user_name
 from orchestr8.store.view import View
 
 _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
@@ -38,7 +38,7 @@ _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
 
 async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowRequest) -> dict[str, Any]:
     """Store the source, and return it as the route for sources does."""
-    request = replace(request, location=replace(request.location, url=record.without_user_name(request.location.url)))
+    request = replace(request, location=replace(request.location, url=without_user_name(request.location.url)))
     app, given = request.release.application, request.release
     request = replace(request, release=replace(given, again=False))  # it applies once, so it is not stored
     check_may_build(user, deps.store.view(), app.namespace)
@@ -72,10 +72,10 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
         if of_project or names_project(options.compose):
             check_project_options(app, options.build)
         for pattern in request.preview_patterns:
-            record.check_branch_pattern(pattern)
+            check_branch_pattern(pattern)
         if options.previews:
             check_may_clone(view, user, app.namespace, action="--previews")
-        spec = record.checked(app.name, _spec_of(options.location))
+        spec = checked_spec(app.name, _spec_of(options.location))
         origin = _origin(options)
         release = replace(options.release, application=replace(options.release.application, origin=origin))
         concealed = conceal(view, replace(options, release=release), deps.names.uid())

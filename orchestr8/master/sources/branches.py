@@ -26,8 +26,9 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources import record
 from orchestr8.master.sources.followed import is_deployed, is_project
 from orchestr8.master.sources.holds import is_repeat
-from orchestr8.master.sources.record import Source, SourceFailure, SourceSpec
+from orchestr8.master.sources.record import Source, SourceFailure
 from orchestr8.master.sources.release_history import with_outcomes, with_release
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.store.command import Key
 from orchestr8.store.view import View

@@ -25,8 +25,9 @@ from orchestr8.distributions.table import OLDEST_GIT
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.programs import check_program
 from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
-from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec, redirected_url
+from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, Rendered
+from orchestr8.master.sources.spec import SourceSpec, redirected_url
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.outbound.proxies import ProxyError
 from orchestr8.util import limited_programs

@@ -1,22 +1,16 @@
-"""The stored form of a git source and its sync status, and validation of user input. Pure.
+"""The stored form of a git source and its sync status. Pure.
 
 Each source is JSON in a ConfigMap in kube-system. Only administrators may write there, which matters because the record
-names the user whose permissions the leader uses. A dedicated kind would have needed a feature level. Masters of
-different versions read the record, so add fields but never change existing ones.
-
-An older master ignores the fields that it does not know, and drops them when it writes the record. A source that it
-would misapply is therefore stored under a different key of the ConfigMap, where that master does not see it.
+names the user whose permissions the leader uses. During an upgrade, masters of two versions read the record, so add
+fields but never change existing ones.
 """
 
 from __future__ import annotations
 
-import contextlib
 import datetime as dt
 import functools
 import re
 from collections.abc import Callable, Iterator
-from typing import Annotated
-from urllib.parse import urljoin, urlsplit
 
 import msgspec
 
@@ -28,6 +22,7 @@ from orchestr8.api.operation import RUNNING
 from orchestr8.errors import BadRequest
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.sources.render.messages import Skipped
+from orchestr8.master.sources.spec import SourceSpec, checked_spec
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View
@@ -35,23 +30,12 @@ from orchestr8.store.view import View
 TOPIC = Key("ConfigMap", "kube-system", "")
 ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
 DEPLOY_AGAIN = "orchestr8 deploy --help  # deploy again, with the correct URL, --branch and --secret"
-NAMESPACE_DELETED = "the source's namespace was deleted"  # the error with which older masters stop a source
+NAMESPACE_DELETED = "the source's namespace was deleted"  # the status of an orphaned record that has no owner
 UNKNOWN_COMMIT = "unknown"
-_FIELD, _FIELD_V2, _FIELD_V3 = "source.json", "source.v2.json", "source.v3.json"
+_FIELD, _FIELD_V2, _FIELD_V3 = "source.json", "source.v2.json", "source.v3.json"  # the keys that stored records use
 _CLOCK_SKEW = dt.timedelta(minutes=1)
-_VALUES_FILES = 10
-_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _CAUSE_CHARS = 1_500
 _OBJECT_ERRORS = re.compile(r"commit [0-9a-f]{7}: ")  # how a sync introduces the errors of individual objects
-_HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
-_USER = r"[A-Za-z0-9_][A-Za-z0-9._-]*@"
-_PATH = r"[A-Za-z0-9_~/.][A-Za-z0-9._~/+%@-]*"
-_URL = re.compile(rf"(?:https?://|ssh://(?:{_USER})?){_HOST}(?::[0-9]{{1,5}})?/{_PATH}|{_USER}{_HOST}:{_PATH}")
-_SCHEME, _SHORT_PATH = re.compile(r"\w+://"), re.compile(rf":{_PATH}$")
-_PORTS = {"http": 80, "https": 443, "ssh": 22}
-_BRANCH = re.compile(r"(?!.*(?:\.\.|//|/\.))\w[\w./+@#-]*(?<![./])")
-_SECRET = re.compile(r"[a-z0-9][a-z0-9.-]*")
-Text = Annotated[str, msgspec.Meta(max_length=512)]
 
 
 class SourceFailure(Exception):
@@ -66,40 +50,6 @@ class SourceFailure(Exception):
 def application_remedy(remedy: str) -> str:
     """Return the remedy for a source that `deploy` has added."""
     return DEPLOY_AGAIN if remedy.startswith("orchestr8 source add") else remedy
-
-
-class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The repository and files to fetch.
-
-    An empty ``branch`` means the default branch. ``tag`` may contain one ``*``. ``values`` are Helm values files in the
-    repository. ``secret`` and ``decryption_secret`` are in the source's namespace.
-    """
-
-    url: Text
-    branch: Text = ""
-    path: Text = ""
-    every_seconds: Annotated[int, msgspec.Meta(ge=limits.SOURCE_EVERY_SECONDS_MIN, le=limits.SECONDS_MAX)] = 60
-    secret: Text = ""
-    tag: Text = ""
-    values: Annotated[tuple[Text, ...], msgspec.Meta(max_length=_VALUES_FILES)] = ()
-    decryption_secret: Text = ""
-
-    @property
-    def is_ssh(self) -> bool:
-        return not self.url.startswith(("http://", "https://"))
-
-    @property
-    def programs(self) -> tuple[str, ...]:
-        """Return the host's programs that a fetch runs."""
-        return ("git", "ssh") if self.is_ssh else ("git",)
-
-    @property
-    def server(self) -> tuple[str, int]:
-        """Return the host and port. Raises ValueError."""
-        parts = urlsplit(self.url if _SCHEME.match(self.url) else "ssh://" + _SHORT_PATH.sub("", self.url))
-        if parts.port == 0:
-            raise ValueError("port 0")
-        return parts.hostname or "", parts.port or _PORTS[parts.scheme]
 
 
 class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
@@ -277,69 +227,6 @@ def outside_objects(source: Source) -> Iterator[AppliedObject]:
     return (each for each in source.status.objects if each.namespace != source.namespace and each != own)
 
 
-def without_user_name(url: str) -> str:
-    """Drop the NAME@ of Bitbucket's and Azure's addresses. It may be a token, and the Secret has the login."""
-    return re.sub(r"^(https?://)[^/:@]+@(?![^/]*@)", r"\1", url)
-
-
-def redirected_url(url: str, location: str) -> str:
-    """Return the repository to which a Location header sends git's first request, or "" if it names none."""
-    with contextlib.suppress(ValueError):
-        target, found, _ = urljoin(f"{url.rstrip('/')}/info/refs", location).partition("/info/refs?service=")
-        if found and _URL.fullmatch(target) and SourceSpec(url=target).server:
-            return target
-    return ""
-
-
-def checked(name: str, spec: SourceSpec) -> SourceSpec:
-    """Validate the spec and normalise its path. Raises BadRequest for values that git could misinterpret."""
-    if not _NAME.fullmatch(name):
-        raise BadRequest(f"name {name[:80]!r}: must be at most 40 lower-case letters, digits and hyphens")
-    if re.match(r"https?://[^/]*@|ssh://[^/@]*:[^/@]*@", spec.url):
-        raise BadRequest(
-            "url: must not contain a username or password, which other users could read: put them in a Secret"
-        )
-    if not _URL.fullmatch(spec.url):
-        raise BadRequest(f"url {spec.url[:80]!r}: must be https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH")
-    try:
-        _ = spec.server
-    except ValueError as error:
-        raise BadRequest(f"url {spec.url[:80]!r}: invalid host or port") from error
-    if spec.branch and not _BRANCH.fullmatch(spec.branch):
-        raise BadRequest(f"branch {spec.branch[:80]!r}: must be the name of a branch or tag, such as main")
-    if spec.tag and (spec.branch or not _BRANCH.fullmatch(spec.tag.replace("*", "x", 1))):
-        raise BadRequest(f"tag {spec.tag[:80]!r}: must be a tag with at most one *, such as v1.*, and without a branch")
-    path = _checked_path("path", spec.path, "a directory or file inside the repository, such as k8s")
-    values = tuple(_checked_path("values", each, "a file inside the repository") for each in spec.values)
-    if any(not each or re.search(r'[,"]', each) for each in values):  # Helm reads the option as CSV
-        raise BadRequest("values: must be a file name without commas or quotes")
-    if spec.decryption_secret and not _SECRET.fullmatch(spec.decryption_secret):
-        raise BadRequest("decryptionSecret: must be the name of a Secret")
-    if spec.secret and (not _SECRET.fullmatch(spec.secret) or spec.url.startswith("http://")):
-        raise BadRequest(
-            "secret: must be the name of a Secret, and requires an https or ssh URL, because http would expose it"
-        )
-    if spec.is_ssh and not spec.secret:
-        raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
-    return msgspec.structs.replace(spec, path=path, values=values)
-
-
-def check_branch_pattern(pattern: str) -> None:
-    if prefix := re.match(r"refs/heads/|(refs/)?(remotes/)?origin/", pattern):
-        raise BadRequest(f"previews {pattern[:80]!r}: must match the names of branches, so leave out {prefix[0]}")
-    if not _BRANCH.fullmatch(pattern.replace("*", "x")):
-        raise BadRequest(
-            f"previews {pattern[:80]!r}: must be a branch name in which * matches any text, as in feature/*"
-        )
-
-
-def _checked_path(field: str, path: str, expected: str) -> str:
-    parts = [part for part in path.split("/") if part not in ("", ".")]
-    if ".." in parts or not path.isprintable():
-        raise BadRequest(f"{field} {path[:80]!r}: must be {expected}")
-    return "/".join(parts)
-
-
 def key_of(namespace: str, name: str) -> Key:
     return TOPIC._replace(name=f"{SOURCE_PREFIX}{namespace}.{name}")
 
@@ -366,7 +253,7 @@ def orphaned_keys(view: View) -> list[Key]:
 
 
 def is_owned(view: View, source: Source) -> bool:
-    """Return whether the record names its namespace as its owner. Records from older masters do not."""
+    """Return whether the record names its namespace as its owner. The earliest stored records do not."""
     stored = view.stored(*source.key)
     return stored is not None and bool(stored.obj.metadata.owner_references)
 
@@ -374,7 +261,7 @@ def is_owned(view: View, source: Source) -> bool:
 def write(view: View, source: Source, uid: str) -> Txn:
     """Return a transaction that stores ``source`` if its record has not changed since ``view``.
 
-    The namespace must exist. It owns the record, so that the garbage collector of any version deletes both together.
+    The namespace must exist. It owns the record, so that the garbage collector deletes both together.
     """
     key, stored, namespace = source.key, view.stored(*source.key), view.stored("Namespace", "", source.namespace)
     assert namespace is not None
@@ -416,7 +303,7 @@ def source_in(config_map: ConfigMap) -> Source | None:
 def _decode(text: str) -> Source | None:
     try:
         source = msgspec.json.decode(text, type=Source)
-        checked(source.name, source.spec)
+        checked_spec(source.name, source.spec)
     except (msgspec.MsgspecError, BadRequest):
         return None
     return source

@@ -19,7 +19,7 @@ from orchestr8.applications.git_release import GitBuild
 from orchestr8.logs import get_logger
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render.build_context import ContextRequest, ContextResult, PackedContext
 from orchestr8.master.sources.render.messages import (
     PUSH_A_FIX,
@@ -30,6 +30,7 @@ from orchestr8.master.sources.render.messages import (
     RenderResult,
 )
 from orchestr8.master.sources.render.project_messages import CommitProject, LoadRequest, ProjectInputs
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.release import tree
 from orchestr8.util import limited_programs
 from orchestr8.util.limited_programs import ChildLimits, ChildResult, DiskLimitExceeded

@@ -33,9 +33,10 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
-from orchestr8.master.sources.record import FollowedApplication, Source, SourceSpec, SourceStatus
+from orchestr8.master.sources.record import FollowedApplication, Source, SourceStatus
 from orchestr8.master.sources.release_history import find_undo_cause, is_overridden, status_with_releases, with_outcomes
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
+from orchestr8.master.sources.spec import SourceSpec, checked_spec, without_user_name
 from orchestr8.store.command import Delete, Txn
 from orchestr8.store.view import View
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
@@ -90,7 +91,7 @@ async def _visible_sources(deps: FeatureDeps, call: Call) -> list[msgspec.Raw]:
 
 async def _add(deps: FeatureDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
     given = call.request.json(SourceSpec)
-    spec = record.checked(name, msgspec.structs.replace(given, url=record.without_user_name(given.url)))
+    spec = checked_spec(name, msgspec.structs.replace(given, url=without_user_name(given.url)))
     if unknown := sorted(call.request.json(dict[str, Any]).keys() - set(SourceSpec.__struct_encode_fields__)):
         raise BadRequest(
             f"unknown field {unknown[0][:80]!r}: valid fields are {', '.join(spec.__struct_encode_fields__)}"

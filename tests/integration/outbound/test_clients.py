@@ -21,7 +21,8 @@ from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.proxy_relay import relay_to
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.record import SourceFailure
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.pki import ca, certificates
 from orchestr8.worker.runtime.image_store import RegistryTrust

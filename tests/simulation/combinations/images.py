@@ -18,11 +18,11 @@ from orchestr8.api.images.builds import PAUSE_IMAGE, BuildParams, BuildResult, I
 from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage
 from orchestr8.applications.git_release import GitBuild
 from orchestr8.errors import BadRequest
-from orchestr8.master.sources.record import SourceSpec
 from orchestr8.master.sources.render.build_context import ARCHIVE, PackedContext
 from orchestr8.master.sources.render.compose_project import load_project
 from orchestr8.master.sources.render.project_messages import CommitProject, ProjectInputs
 from orchestr8.master.sources.render.tree import GitEntry
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.pods.pod_task import PodTask

@@ -23,6 +23,7 @@ from orchestr8.master.access.owners import new_owner
 from orchestr8.master.clones.record import all_copies
 from orchestr8.master.operations.concealment import conceal
 from orchestr8.master.sources import record
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.master.state.batches import put
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.store.command import Txn
@@ -41,7 +42,7 @@ async def follow_with_preview(cluster):
         namespace="default",
         name="shop",
         id="source",
-        spec=record.SourceSpec(url=URL),
+        spec=SourceSpec(url=URL),
         owner=new_owner(Identity("admin", ("system:masters",)), view, deps.clock.now()),
         webhook_digest="",
         application=record.FollowedApplication(

@@ -10,9 +10,10 @@ from orchestr8 import limits
 from orchestr8.applications.git_release import GitBuild
 from orchestr8.applications.procfile import PROCFILE_LABEL
 from orchestr8.master.sources import git
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render.build_context import ARCHIVE, FILE_BYTES
 from orchestr8.master.sources.rendering import pack_commit
+from orchestr8.master.sources.spec import SourceSpec
 
 DOCKERFILE = b"FROM scratch\nCOPY . /\nEXPOSE 80\n"
 

@@ -12,11 +12,12 @@ from orchestr8.applications.git_release import GitBuild
 from orchestr8.compose.bundle import unpack
 from orchestr8.compose.convert import convert
 from orchestr8.master.sources import git
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render.compose_project import load_project
 from orchestr8.master.sources.render.project_messages import ProjectInputs
 from orchestr8.master.sources.render.tree import Tree
 from orchestr8.master.sources.rendering import load_commit_project, pack_commit
+from orchestr8.master.sources.spec import SourceSpec
 
 PROJECT = b"""
 name: other

@@ -21,10 +21,11 @@ from orchestr8 import limits
 from orchestr8.manifests import yaml_values
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources.git import read_commit
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render import sandbox
 from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, RenderError, RenderRequest
 from orchestr8.master.sources.render.programs import Programs
+from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.util import limited_programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server

@@ -12,7 +12,8 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import git
-from orchestr8.master.sources.record import SourceFailure, SourceSpec, check_branch_pattern, checked
+from orchestr8.master.sources.record import SourceFailure
+from orchestr8.master.sources.spec import SourceSpec, check_branch_pattern, checked_spec
 from orchestr8.util import limited_programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
@@ -264,7 +265,7 @@ async def test_guarded_source_does_not_use_a_git_that_ignores_the_checked_addres
 )
 def test_unsafe_url_branch_path_and_secret_are_rejected(field, text):
     with pytest.raises(BadRequest, match=f"^{field}") as caught:
-        checked("shop", SourceSpec(**{"url": "https://h/r", field: text}))
+        checked_spec("shop", SourceSpec(**{"url": "https://h/r", field: text}))
     assert "s3cret" not in caught.value.message
 
 
@@ -279,4 +280,4 @@ def test_unsafe_url_branch_path_and_secret_are_rejected(field, text):
 )
 def test_common_url_formats_are_accepted(url, server):
     assert SourceSpec(url=url).server == server
-    assert checked("shop", SourceSpec(url=url, branch="release/1.2", path="./k8s/", secret="s")).path == "k8s"
+    assert checked_spec("shop", SourceSpec(url=url, branch="release/1.2", path="./k8s/", secret="s")).path == "k8s"
