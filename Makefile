@@ -5,7 +5,7 @@
 #   make test-unit     Run the unit tests, except those marked as slow (SLOW=1 includes them); needs no root
 #   make test          Run all unit tests, then the main job on a real cluster
 #   make test-changed  Run the checks, and the tests of the areas that changed (SINCE=COMMIT, DRY_RUN=1)
-#   make test-all      Run everything with fresh seeds; can be stopped and resumed (ONLY=PART,..., SEED=N, DRY_RUN=1)
+#   make test-all      Run the parts that are not green, with fresh seeds (ONLY=PART,..., SEED=N, DRY_RUN=1)
 #   make test-system   Run the system tests (QUICK=1, ONLY=PART,...: see docs/development/testing.md)
 #   make test-vm       Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
 #   make test-podman   Run the runtime's tests with Podman from conda-forge (PODMAN='4.8.1 5.8.2')

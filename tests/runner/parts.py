@@ -5,6 +5,7 @@ This module needs only the standard library, because the GitHub workflow imports
 
 from __future__ import annotations
 
+import enum
 import platform
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -14,11 +15,19 @@ from tests.vm import parts as vm
 # A part's load is its share of the machine, in thirds of a core. Tests on real hosts mostly wait, but more than three
 # such parts on two cores would only make each test poll for longer.
 LOAD_PER_CORE = 3
-_USUAL_LOAD = 2
+USUAL_LOAD = 2
 _WHOLE_MACHINE = 1000
 
 _PYTEST = (".venv/bin/pytest", "-q", "-pno:cacheprovider")
 _PROGRAMS = ("packages", "test-packages")
+
+
+class Scope(enum.IntEnum):
+    """How thoroughly a part runs. A result also counts for the smaller scopes."""
+
+    QUICK = 1  # without the slow tests, and with few seeds
+    SLOW = 2  # all tests, with the fixed seeds
+    FULL = 3  # all tests, with a fresh seed
 
 
 @dataclass(frozen=True)
@@ -26,7 +35,8 @@ class Part:
     """One process of a run: a Makefile target with its variables (``make``), or pytest on ``tests``.
 
     ``minutes`` is its approximate time on two slow cores, with its slow tests. ``setup`` holds the arguments of the
-    `make` that runs first, and ``slow_setup`` those that only the slow tests need.
+    `make` that runs first, and ``slow_setup`` those that only the slow tests need. For a Makefile target, ``tests``
+    are the tests and programs that it starts; if it names none, it depends on every file.
     """
 
     name: str
@@ -39,9 +49,11 @@ class Part:
     environment: Mapping[str, str] = field(default_factory=dict)
     setup: tuple[str, ...] = _PROGRAMS
     slow_setup: tuple[str, ...] = ()
-    load: int = _USUAL_LOAD
+    load: int = USUAL_LOAD
     niceness: int = 0
     may_be_empty: bool = False
+    scope: Scope = Scope.SLOW
+    seed: int = 0
 
     def command(self, results: str) -> list[str]:
         if self.make:
@@ -58,8 +70,12 @@ class Part:
 
     def quick(self) -> Part:
         """Return the part without its slow tests, and with fewer seeds."""
-        load = min(self.load, _USUAL_LOAD)
-        return replace(self.with_environment(**_FEW_SEEDS), options=("--omit-slow",), slow_setup=(), load=load)
+        load = min(self.load, USUAL_LOAD)
+        fewer = self.with_environment(**_FEW_SEEDS)
+        return replace(fewer, options=("--omit-slow",), slow_setup=(), load=load, scope=Scope.QUICK)
+
+    def with_seed(self, seed: int) -> Part:
+        return replace(self.with_environment(O8_SEED=str(seed)), seed=seed, scope=Scope.FULL if seed else Scope.SLOW)
 
 
 def is_below(file: str, paths: tuple[str, ...]) -> bool:
@@ -77,12 +93,15 @@ def _simulation(name: str, path: str, ignored: tuple[str, ...] = ()) -> Part:
 
 def _vm(name: str, minutes: int, *parts: str, load: int = LOAD_PER_CORE) -> Part:
     only = f"ONLY={','.join(parts)}"
-    return Part(f"vm-{name}", minutes, make=("test-vm", only), setup=("vm-images", only), load=load)
+    files = (path.partition("::")[0] for part in parts for path in vm.paths_of(part))
+    tests = ("tests/vm/__main__.py", *files)
+    return Part(f"vm-{name}", minutes, make=("test-vm", only), tests=tests, setup=("vm-images", only), load=load)
 
 
 def _podman(version: str) -> Part:
     chosen = f"PODMAN={version}"
-    return Part(f"podman-{version}", 5, make=("test-podman", chosen), setup=("podman-packages", chosen))
+    make, setup = ("test-podman", chosen), ("podman-packages", chosen)
+    return Part(f"podman-{version}", 5, make=make, tests=_cluster("runtime"), setup=setup)
 
 
 def _debian(release: str) -> Part:
@@ -100,12 +119,15 @@ _OTHER_DEBIAN = "bookworm" if platform.freedesktop_os_release().get("VERSION_COD
 CHECK = Part("check", 3, make=("check",), setup=("check-packages",))
 UNIT = Part("unit", 6, make=("test-unit", "SLOW=1"), setup=("venv",), load=4)
 DEMO = Part("demo", 2, tests=("tests/demo",), setup=("venv", "packages"))
+SIMULATIONS = (
+    _simulation("simulation", "tests/simulation", ignored=(_PROCEDURES,)),
+    _simulation("procedures", _PROCEDURES),
+)
 # The longest parts come first, so that all end at about the same time. The parts that are bound by the CPU have a
 # lower priority. Only the simulations have no deadlines in real time, so only they can have the lowest. The fault
 # tests have the highest, because they count elections, and a master that waits a second for the CPU causes one.
 SYSTEM = (
-    _simulation("simulation", "tests/simulation", ignored=(_PROCEDURES,)),
-    _simulation("procedures", _PROCEDURES),
+    *SIMULATIONS,
     Part("integration", 30, tests=("tests/integration",), niceness=5),
     Part(
         "cluster",
@@ -150,6 +172,10 @@ VMS = (
     *(_vm(part, _REPLICATED_MINUTES.get(part, 50), part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
 YEAR = Part(
-    "year", 10, make=("bench", "ONLY=year", "QUICK=1"), setup=(*_PROGRAMS, "bench-packages", "install-packages")
+    "year",
+    10,
+    make=("bench", "ONLY=year", "QUICK=1"),
+    tests=("tests/bench/__main__.py",),
+    setup=(*_PROGRAMS, "bench-packages", "install-packages"),
 )
 ALL = (CHECK, UNIT, DEMO, *SYSTEM, YEAR, *PODMAN, *DEBIAN, *VMS)

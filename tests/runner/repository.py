@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import stat
 import subprocess
+from typing import NamedTuple
 
 from tests import ROOT
 
-UNCOMMITTED = "+changes"
+
+class Tree(NamedTuple):
+    """The files of the working tree at one moment."""
+
+    contents: dict[str, bytes]
+    executables: set[str]
+    modified: dict[str, int]
 
 
 def list_files() -> list[str]:
@@ -29,8 +39,16 @@ def find_base(since: str) -> str:
     raise SystemExit(f"SINCE: {since!r} is not a commit of this repository; give a commit, a tag or a branch")
 
 
-def current_commit() -> str:
-    return _git("rev-parse", "HEAD")[:8] + (UNCOMMITTED if _git("status", "--porcelain") else "")
+def read_tree() -> Tree:
+    tree = Tree({}, set(), {})
+    for name in list_files():
+        with contextlib.suppress(FileNotFoundError), (ROOT / name).open("rb") as file:  # an editor may remove it
+            tree.contents[name] = file.read()
+            status = os.fstat(file.fileno())
+            tree.modified[name] = status.st_mtime_ns
+            if status.st_mode & stat.S_IXUSR:
+                tree.executables.add(name)
+    return tree
 
 
 def _git(*arguments: str, check: bool = True) -> str:

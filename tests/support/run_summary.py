@@ -6,6 +6,7 @@ The summary has the number of omitted slow tests, and a command that repeats the
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import textwrap
 
@@ -16,6 +17,7 @@ from tests.support.seeds import FIRST_SEED
 
 OMITTED = "slow tests not run: "
 REPEAT = "repeat with: "
+FAILURE = re.compile(r"^\S.* failed in (setup|call|teardown):$", re.MULTILINE)  # as FailurePrinter writes it
 _REPEATED_TESTS_MAX = 10
 _ERROR_CHARACTERS_MAX = 4000
 _WITHOUT_PACKAGES = ("tests/unit/", "tests/demo/", "tests/simulation/", "tests/vm/")

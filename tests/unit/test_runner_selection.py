@@ -6,14 +6,16 @@ import pytest
 
 from tests.runner import parts, repository, selection, workflow
 from tests.runner.areas import AREAS
+from tests.runner.references import is_test
 from tests.vm import parts as vm
 
-FILES = repository.list_files()
-TESTS = [file for file in FILES if selection.is_test(file)]
+CONTENTS = repository.read_tree().contents
+FILES = list(CONTENTS)
+TESTS = [file for file in FILES if is_test(file)]
 
 
 def select(*changed):
-    return selection.select(changed, FILES)
+    return selection.select(changed, CONTENTS)
 
 
 def test_every_source_file_is_in_an_area():
@@ -22,7 +24,10 @@ def test_every_source_file_is_in_an_area():
     assert [file for file in sources if not selection.areas_of(file)] == [], "add them to tests/runner/areas.py"
 
 
-@pytest.mark.parametrize("parent", ["", "api/", "cli/", "master/", "worker/", "worker/agent/"])
+@pytest.mark.parametrize(
+    "parent",
+    ["", "api/", "cli/", "cli/applications/", "cli/data/", "cli/hosts/", "master/", "worker/", "worker/agent/"],
+)
 def test_no_pattern_hides_a_new_package(parent):
     assert selection.areas_of(f"orchestr8/{parent}new_package/module.py") == []
 
@@ -68,18 +73,21 @@ def test_a_source_file_selects_the_tests_and_vm_parts_of_its_areas():
 
 
 def test_the_proxy_is_tested_with_both_versions_of_haproxy():
-    narrowed = select("orchestr8/master/ingress/proxy/hold.py").narrow(parts.ALL)
+    narrowed = select("orchestr8/master/ingress/proxy/hold.py").narrow(parts.SYSTEM)
     hold = "tests/integration/master/ingress/proxy/test_hold.py"
     assert [part.name for part in narrowed if hold in part.tests] == ["integration", "other-haproxy"]
 
 
-@pytest.mark.parametrize("file", ["orchestr8/util/clock.py", "orchestr8/new_package/module.py", "tests/conftest.py"])
+@pytest.mark.parametrize(
+    "file",
+    ["orchestr8/util/clock.py", "orchestr8/new/module.py", pytest.param("tests/conftest.py", marks=pytest.mark.slow)],
+)
 def test_the_core_and_unknown_files_select_every_system_test(file):
     assert {each for each in TESTS if not each.startswith(("tests/vm/", "tests/unit/"))} <= set(select(file).files)
 
 
 def test_documents_select_no_system_test():
-    assert select("docs/guide/volumes.md", "CHANGELOG.md") == selection.Selection(["docs and tooling"], [], [])
+    assert select("docs/guide/volumes.md", "CHANGELOG.md") == selection.Selection(["documents"], [], [])
 
 
 @pytest.mark.slow
