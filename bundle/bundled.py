@@ -130,7 +130,7 @@ def python_package(package: Path) -> Bundle:
         raise BuildError(f"{package.name} does not name its licence: read it, and add it to _UNDECLARED_LICENSES")
     return Bundle(
         {f"{tree.PACKAGES}/{each}": Entry(content) for each, content in files.items()}
-        | {f"{LICENSES}/{name}/{Path(each).name}": Entry(content) for each, content in licenses.items()},
+        | {f"{LICENSES}/{name}/{_license_path(each)}": Entry(content) for each, content in licenses.items()},
         [Component(name, version, f"pkg:pypi/{name}@{version}", license_, sha256(package.read_bytes()))],
     )
 
@@ -203,6 +203,11 @@ def _debian_component(package: Path, license_: str, release: str) -> Component:
 
 def _is_license(name: str) -> bool:
     return Path(name).name.upper().startswith(("LICEN", "COPYING", "NOTICE"))
+
+
+def _license_path(name: str) -> str:
+    """Keep a licence's subdirectory, because a package has several of the same name if it includes others' code."""
+    return name.rpartition(".dist-info/")[2].removeprefix("licenses/")
 
 
 def _entry(path: Path) -> Entry:
