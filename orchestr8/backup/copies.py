@@ -21,7 +21,6 @@ from orchestr8.backup import directory as backup_directory
 from orchestr8.backup import schedule
 from orchestr8.backup.directory import BackupDirectory
 from orchestr8.backup.protocols import BackupLocation, CopyStatus, CopyTarget, TargetFailed
-from orchestr8.backup.s3 import S3Target
 from orchestr8.config import BackupSection, s3_credentials
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
@@ -79,7 +78,7 @@ def _read_chunks(file: Path) -> Iterator[bytes]:
 def open_target(address: str, subdirectory: str, settings: BackupSection) -> CopyTarget:
     """Return the target. ``subdirectory`` is the subdirectory of this cluster and master, such as ``1f3a.../m1``.
 
-    Raises ConfigError.
+    Raises ConfigError or TargetFailed.
     """
     url = urlsplit(address)
     if url.scheme == "file":
@@ -87,6 +86,8 @@ def open_target(address: str, subdirectory: str, settings: BackupSection) -> Cop
             raise ConfigError(f"backup.targets: {address!r}: write file:///directory")
         return DirectoryTarget(address, Path(url.path) / subdirectory)
     if url.scheme == "s3":
+        from orchestr8.backup.s3 import S3Target  # its library takes 10 MB of memory
+
         options = {key: values[-1] for key, values in parse_qs(url.query).items()}
         endpoint = options.pop("endpoint", "")
         region = options.pop("region", "us-east-1")

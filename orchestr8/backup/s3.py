@@ -1,84 +1,30 @@
-"""Copies backups to an S3-compatible bucket, using path-style addresses. Everything here blocks.
+"""Copies backups to an S3-compatible bucket with the minio library. Everything here blocks.
 
-An object appears only when its PUT has finished, so copies are atomic. Requests are signed with AWS Signature Version 4
-in their headers, and the server verifies the signed hash of the body. Source: AWS, "Signature Version 4 signing
-process" and "Authenticating Requests: Using the Authorization Header".
+An object appears only when its upload has finished, so copies are atomic. The library gets its keys, region and
+transport from us, so it looks for none of them itself.
 """
 
 from __future__ import annotations
 
-import datetime as dt
-import hashlib
-import hmac
-import xml.etree.ElementTree as ElementTree
-from collections.abc import Mapping
+import io
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
-from urllib.parse import quote, urlsplit
+from typing import Any
+from urllib.parse import SplitResult, urlsplit
+from xml.etree.ElementTree import ParseError
+
+import urllib3
+from minio import Minio
+from minio.error import MinioException, S3Error
 
 from orchestr8.backup.protocols import TargetFailed
 from orchestr8.config import S3Credentials
 from orchestr8.outbound.blocking_http import REQUEST_ERRORS, proxy_for_url, send_request
 
-_ALGORITHM = "AWS4-HMAC-SHA256"
-_SERVICE = "s3"
-
-
-def signed(
-    method: str,
-    host: str,
-    path: str,
-    query: Mapping[str, str],
-    body_sha256: str,
-    *,
-    credentials: S3Credentials,
-    region: str,
-    now: dt.datetime,
-) -> dict[str, str]:
-    """Return the signed request headers.
-
-    ``path`` is not URL-encoded, ``body_sha256`` is hex, and ``host`` includes the port unless it is the default.
-    """
-    stamp = now.strftime("%Y%m%dT%H%M%SZ")
-    headers = {"host": host, "x-amz-content-sha256": body_sha256, "x-amz-date": stamp}
-    if credentials.session_token:
-        headers["x-amz-security-token"] = credentials.session_token
-    names = ";".join(sorted(headers))
-    canonical = "\n".join(
-        [
-            method,
-            encoded_path(path),
-            encoded_query(query),
-            *(f"{name}:{headers[name].strip()}" for name in sorted(headers)),
-            "",
-            names,
-            body_sha256,
-        ]
-    )
-    scope = f"{stamp[:8]}/{region}/{_SERVICE}/aws4_request"
-    to_sign = "\n".join([_ALGORITHM, stamp, scope, hashlib.sha256(canonical.encode()).hexdigest()])
-    key = f"AWS4{credentials.secret_access_key}".encode()
-    for part in scope.split("/"):
-        key = hmac.new(key, part.encode(), hashlib.sha256).digest()
-    signature = hmac.new(key, to_sign.encode(), hashlib.sha256).hexdigest()
-    headers["authorization"] = (
-        f"{_ALGORITHM} Credential={credentials.access_key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
-    )
-    return headers
-
-
-def encoded_path(path: str) -> str:
-    return quote(path, safe="/-_.~")
-
-
-def encoded_query(query: Mapping[str, str]) -> str:
-    pairs = sorted((quote(key, safe="-_.~"), quote(value, safe="-_.~")) for key, value in query.items())
-    return "&".join(f"{key}={value}" for key, value in pairs)
-
-
 _TIMEOUT_SECONDS = 60.0  # of inactivity
 _RESPONSE_BYTES = 4 << 20
-_EMPTY = hashlib.sha256(b"").hexdigest()
+_REASON_CHARS = 500  # the library's errors quote whole responses
 
 
 class S3Target:
@@ -86,84 +32,73 @@ class S3Target:
         self, address: str, endpoint: str, region: str, bucket: str, prefix: str, credentials: S3Credentials
     ) -> None:
         self.address = address
-        self._endpoint = urlsplit(endpoint)
-        self._region = region
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
-        self._credentials = credentials
+        with self._explaining_errors():
+            self._client = _create_client(urlsplit(endpoint), region, credentials)
 
     def names(self) -> list[str]:
-        names: list[str] = []
-        query = {"list-type": "2", "prefix": self._prefix, "delimiter": "/"}
-        while True:
-            response = self._request("GET", f"/{self._bucket}", query)
-            try:
-                tree = ElementTree.fromstring(response)
-            except ElementTree.ParseError as error:
-                raise TargetFailed(f"{self.address}: cannot parse the bucket listing: {error}") from error
-            keys = [each.text or "" for each in tree.findall("{*}Contents/{*}Key")]
-            names += [key.removeprefix(self._prefix) for key in keys]
-            continuation_token = tree.findtext("{*}NextContinuationToken")
-            if not continuation_token:
-                return sorted(names)
-            query["continuation-token"] = continuation_token
+        with self._explaining_errors():
+            objects = self._client.list_objects(self._bucket, self._prefix, use_url_encoding_type=False)
+            return sorted(each.object_name.removeprefix(self._prefix) for each in objects if not each.is_dir)
 
     def put(self, file: Path) -> None:
-        with file.open("rb") as body:
-            digest = hashlib.file_digest(body, "sha256").hexdigest()
-            body.seek(0)
-            self._request("PUT", self._path(file.name), {}, body, digest, file.stat().st_size)
+        with self._explaining_errors():
+            # A large file is sent in parts of 5 MiB. Sending one at a time bounds the memory.
+            result = self._client.fput_object(self._bucket, self._prefix + file.name, str(file), num_parallel_uploads=1)
+        if result.etag is None:  # S3 may report a failure to join the parts with status 200, which the library accepts
+            raise TargetFailed(f"{self.address}: the server did not complete the upload of {file.name}")
 
     def delete(self, name: str) -> None:
-        self._request("DELETE", self._path(name), {})
+        with self._explaining_errors():
+            self._client.remove_object(self._bucket, self._prefix + name)
 
-    def _path(self, name: str) -> str:
-        return f"/{self._bucket}/{self._prefix}{name}"
-
-    def _request(
-        self,
-        method: str,
-        path: str,
-        query: Mapping[str, str],
-        body: IO[bytes] | None = None,
-        body_sha256: str = _EMPTY,
-        length: int = 0,
-    ) -> bytes:
-        headers = signed(
-            method,
-            self._endpoint.netloc,
-            path,
-            query,
-            body_sha256,
-            credentials=self._credentials,
-            region=self._region,
-            now=dt.datetime.now(dt.UTC),
-        )
-        headers["content-length"] = str(length)
-        target = encoded_path(path) + (f"?{encoded_query(query)}" if query else "")
+    @contextmanager
+    def _explaining_errors(self) -> Iterator[None]:
         try:
-            response, content = send_request(
-                method,
-                f"{self._endpoint.scheme}://{self._endpoint.netloc}{target}",
-                body,
-                headers,
-                proxy=proxy_for_url(self._endpoint),
-                timeout_seconds=_TIMEOUT_SECONDS,
-                response_bytes=_RESPONSE_BYTES,
-            )
-        except REQUEST_ERRORS as error:
-            raise TargetFailed(f"{self.address}: {error or type(error).__name__}") from error
-        if response.status >= 300:
-            raise TargetFailed(
-                f"{self.address}: {method} failed with status {response.status} {_reason(content)}".rstrip()
-            )
-        return content
+            yield
+        except S3Error as error:
+            reason = f"the request failed with status {error.response.status} {error.code}: {error.message}"
+            raise TargetFailed(f"{self.address}: {reason[:_REASON_CHARS]}") from error
+        except ParseError as error:
+            raise TargetFailed(f"{self.address}: cannot parse the response: {error}") from error
+        except (MinioException, ValueError, *REQUEST_ERRORS) as error:
+            raise TargetFailed(f"{self.address}: {str(error)[:_REASON_CHARS] or type(error).__name__}") from error
 
 
-def _reason(content: bytes) -> str:
-    """Return ``AccessDenied: ...`` from the error document."""
-    try:
-        tree = ElementTree.fromstring(content)
-    except ElementTree.ParseError:
-        return ""
-    return f"{tree.findtext('{*}Code') or ''}: {tree.findtext('{*}Message') or ''}"
+def _create_client(endpoint: SplitResult, region: str, credentials: S3Credentials) -> Minio:
+    client = Minio(
+        "endpoint.invalid",
+        access_key=credentials.access_key_id,
+        secret_key=credentials.secret_access_key,
+        session_token=credentials.session_token or None,
+        region=region,
+        http_client=_Transport(),
+    )
+    # Given a name of Amazon or Alibaba, the constructor would reject it or derive another host from it, which a
+    # firewall or proxy may not allow. This way every request goes to the configured host, with the bucket in its path.
+    client._base_url._url = SplitResult(endpoint.scheme, endpoint.netloc, "", "", "")
+    return client
+
+
+class _Transport(urllib3.PoolManager):
+    """Sends the library's requests with our proxy rules, the host's CAs and bounded responses, and never redirects."""
+
+    def urlopen(self, method: str, url: str, redirect: bool = True, **options: Any) -> urllib3.HTTPResponse:  # type: ignore[override]
+        body = options["body"]
+        response, content = send_request(
+            method,
+            url,
+            io.BytesIO(body) if body else None,  # the timeout applies to each block of a file, but to all of bytes
+            options["headers"],
+            proxy=proxy_for_url(urlsplit(url)),
+            timeout_seconds=_TIMEOUT_SECONDS,
+            response_bytes=_RESPONSE_BYTES,
+        )
+        return urllib3.HTTPResponse(
+            io.BytesIO(content),
+            dict(response.headers),
+            response.status,
+            decode_content=False,
+            enforce_content_length=False,
+        )

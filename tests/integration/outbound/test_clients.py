@@ -124,7 +124,7 @@ def test_s3(proxy, serve, tmp_path, scheme):
     (tmp_path / "backup").write_bytes(b"data")
     with serve(scheme) as server:
         credentials = S3Credentials(access_key_id="a", secret_access_key="b")
-        S3Target("s3://b", f"{scheme}://{server}", "region", "b", "", credentials).put(tmp_path / "backup")
+        S3Target("s3://bucket", f"{scheme}://{server}", "region", "bucket", "", credentials).put(tmp_path / "backup")
     assert proxy.requests == [("CONNECT" if scheme == "https" else "PUT", server)]
 
 

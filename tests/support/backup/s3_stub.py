@@ -43,6 +43,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def reply(self, code: int, body: bytes = b"") -> None:
         self.send_response(code)
+        self.send_header("content-type", "application/xml")
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -65,6 +66,15 @@ class Handler(BaseHTTPRequestHandler):
             self.server.objects[key_of(self.path)] = body
             self.reply(200)
 
+    def do_POST(self) -> None:
+        """Start a multipart upload, but fail to complete it in the way that S3 does: with status 200."""
+        if self.accepted() is None:
+            return
+        if "uploadId=" in self.path:
+            self.refuse(200, "InternalError", "try again")
+        else:
+            self.reply(200, b"<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+
     def do_DELETE(self) -> None:
         if self.accepted() is not None:
             self.server.objects.pop(key_of(self.path), None)
@@ -79,7 +89,9 @@ class Handler(BaseHTTPRequestHandler):
         keys = [key for key in keys if "/" not in key.removeprefix(prefix)]
         page = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in keys[:PAGE])
         if len(keys) > PAGE:
+            page += "<IsTruncated>true</IsTruncated>"
             page += f"<NextContinuationToken>{escape(keys[PAGE - 1])}</NextContinuationToken>"
+        page += f"<Name>{BUCKET}</Name>"
         body = f'<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{page}</ListBucketResult>'
         self.reply(200, body.encode())
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
-import hashlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,39 +10,10 @@ import pytest
 from orchestr8.backup import s3
 from orchestr8.backup.copies import open_target
 from orchestr8.backup.protocols import CopyTarget, TargetFailed
-from orchestr8.config import BackupSection, S3Credentials, s3_credentials
+from orchestr8.config import BackupSection, s3_credentials
 from orchestr8.errors import ConfigError
 from tests.support.backup import s3_stub
 from tests.support.backup.s3_stub import BUCKET, REGION, Store
-
-# -- signatures, checked against the examples in AWS's "Authenticating Requests: Using the Authorization Header" -----
-
-EXAMPLE = S3Credentials(
-    access_key_id="AKIAIOSFODNN7EXAMPLE", secret_access_key="wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
-)
-EMPTY = hashlib.sha256(b"").hexdigest()
-
-
-@pytest.mark.parametrize(
-    "query, expected",
-    [
-        ({"lifecycle": ""}, "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543"),
-        ({"max-keys": "2", "prefix": "J"}, "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"),
-    ],
-)
-def test_signatures_match_the_aws_examples(query: dict[str, str], expected: str) -> None:
-    headers = s3.signed(
-        "GET",
-        "examplebucket.s3.amazonaws.com",
-        "/",
-        query,
-        EMPTY,
-        credentials=EXAMPLE,
-        region="us-east-1",
-        now=dt.datetime(2013, 5, 24, tzinfo=dt.UTC),
-    )
-    assert headers["authorization"].endswith(f"Signature={expected}")
-
 
 # -- both target types -----------------------------------------------------------------------------------------------
 
@@ -109,12 +78,46 @@ def test_failing_or_unreachable_store_reports_the_cause(store: Store, settings: 
     file.write_bytes(b"body")
     target = bucket(store, settings)
     store.answer_with = (503, "SlowDown")
-    with pytest.raises(TargetFailed, match="PUT failed with status 503 SlowDown"):
+    with pytest.raises(TargetFailed, match="failed with status 503 SlowDown"):
         target.put(file)
     store.server_close()
     store.shutdown()
     with pytest.raises(TargetFailed, match="refused"):
         target.names()
+
+
+@pytest.mark.parametrize("status", [200, 307])
+def test_unexpected_listing_is_a_failure(store: Store, settings: BackupSection, status: int) -> None:
+    store.answer_with = (status, "Odd")
+    with pytest.raises(TargetFailed):
+        bucket(store, settings).names()
+
+
+def test_upload_whose_parts_were_not_joined_is_a_failure(store: Store, settings: BackupSection, tmp_path: Path) -> None:
+    file = tmp_path / "a.o8b"
+    file.write_bytes(bytes(6 << 20))
+    with pytest.raises(TargetFailed, match=r"did not complete the upload of a\.o8b"):
+        bucket(store, settings).put(file)
+
+
+@pytest.mark.parametrize(
+    "host", ["s3.amazonaws.com", "s3-eu-west-1.amazonaws.com", "a.elb.eu-west-1.amazonaws.com", "oss.aliyuncs.com:444"]
+)
+def test_requests_go_to_the_configured_host_with_the_configured_key(
+    settings: BackupSection, monkeypatch: pytest.MonkeyPatch, host: str
+) -> None:
+    requests = []
+
+    def refuse(method: str, url: str, body: object, headers: dict[str, str], **_: object) -> None:
+        requests.append((url, headers["host"], headers["authorization"].split()[1].partition("/")[0]))
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(s3, "send_request", refuse)
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"):
+        monkeypatch.setenv(name, "of-another-program")
+    with pytest.raises(TargetFailed):
+        open_target(f"s3://kept?endpoint=https://{host}", "abc/m1", settings).delete("a")
+    assert requests == [(f"https://{host}/kept/abc/m1/a", host, f"Credential={s3_stub.ACCESS}")]
 
 
 def test_unmounted_directory_is_not_created(tmp_path: Path, settings: BackupSection) -> None:
