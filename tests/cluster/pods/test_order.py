@@ -123,7 +123,7 @@ def test_grpc_probe_determines_readiness(cluster: Cluster, here: Space) -> None:
     """The server sends the canned frames of a gRPC health response to every client."""
     settings, headers = r"\000\000\000\004\000\000\000\000\000", r"\000\000\001\001\004\000\000\000\001\210"
     message = r"\000\000\007\000\000\000\000\000\001\000\000\000\000\002\010\00"
-    trailers = r"\000\000\001\001\005\000\000\000\001\276"
+    trailers = r"\000\000\017\001\005\000\000\000\001\000\013grpc-status\001\060"
 
     def serves(status: int) -> dict[str, Any]:
         script = f"while :; do printf '{settings}{headers}{message}{status}{trailers}' | nc -l -p 5000; done"

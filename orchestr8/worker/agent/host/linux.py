@@ -26,7 +26,7 @@ from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
 from orchestr8.util.user_namespace import mapped_ids
-from orchestr8.worker.agent.host import builtin_images, grpc_health, http_probe, measure, proxy_files
+from orchestr8.worker.agent.host import builtin_images, http_probe, measure, proxy_files
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.agent.host.build_confinement import can_confine_builds
@@ -163,15 +163,9 @@ class LinuxHost:
         return await self._in_thread(self._files.pods_with_files) | await self.volumes.pods_with_mounts()
 
     async def grpc_health(self, host: str, port: int, service: str) -> None:
-        try:
-            async with await http_probe.connect(host, port) as stream:
-                problem = await grpc_health.check(stream, f"{host}:{port}", service)
-        except OSError as error:
-            raise ProbeFailed(f"grpc {host}:{port}: {http_probe.failure_reason(error)}") from error
-        except (grpc_health.BadGrpcResponse, trio.BrokenResourceError) as error:
-            raise ProbeFailed(f"grpc {host}:{port}: {error}") from error
-        if problem:
-            raise ProbeFailed(problem)
+        from orchestr8.worker.agent.host import grpc_health  # most workers never need h2
+
+        await grpc_health.check(host, port, service)
 
     async def tcp_connect(self, host: str, port: int) -> None:
         try:
