@@ -6,8 +6,9 @@ Anything else is rejected with the reason, because a wrong guess would silently 
 
 from __future__ import annotations
 
-import codecs
 import re
+
+import webencodings
 
 _BOM = "\ufeff"
 _STRAY_BOMS = f"(?m)^{_BOM}+"
@@ -27,7 +28,14 @@ def decode(data: bytes) -> str:
     Byte-order marks are removed at the start of every line, because files that were concatenated on Windows have them
     in the middle.
     """
-    text = _decode_bytes(data)
+    try:
+        text: str = webencodings.decode(data, webencodings.UTF8, errors="strict")[0]
+    except UnicodeDecodeError as error:
+        line = error.object[: error.start].decode(error.encoding).count("\n") + 1
+        encoding, byte = error.encoding.upper().removesuffix("-LE").removesuffix("-BE"), error.object[error.start]
+        raise ValueError(f"line {line} is not valid {encoding} (byte 0x{byte:02x}): save it as UTF-8") from error
+    if "\0" in text[:4]:  # NUL is valid UTF-8, but no text starts with it
+        raise ValueError("this is UTF-16, UTF-32 or binary data, not UTF-8 text: save it as UTF-8")
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     return re.sub(_STRAY_BOMS, "", text) if _BOM in text else text
@@ -42,22 +50,3 @@ def likely_mistake(text: str) -> tuple[int, str] | None:
         if match := re.search(pattern, text, re.MULTILINE):
             return text.count("\n", 0, match.end()) + 1, remedy
     return None
-
-
-def _decode_bytes(data: bytes) -> str:
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        try:
-            return data.decode("utf-16")
-        except UnicodeDecodeError as error:
-            raise ValueError(
-                "it starts with a UTF-16 byte-order mark but is not valid UTF-16: save it as UTF-8"
-            ) from error
-    if b"\0" in data[:4]:
-        raise ValueError("this is UTF-16, UTF-32 or binary data, not UTF-8 text: save it as UTF-8")
-    try:
-        return data.decode()
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise ValueError(
-            f"line {line} is not valid UTF-8 (byte 0x{data[error.start]:02x}): save it as UTF-8"
-        ) from error

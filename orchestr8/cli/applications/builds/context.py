@@ -191,6 +191,6 @@ def read_text(path: Path) -> str:
     if path.stat().st_size > limits.DOCKERFILE_BYTES:
         raise BadRequest(f"{path} is larger than {limits.DOCKERFILE_BYTES >> 10} KiB")
     try:
-        return text_files.decode(path.read_bytes()).replace("\r\n", "\n")
+        return text_files.decode(path.read_bytes())
     except ValueError as error:
         raise BadRequest(f"{path}: {error}") from error

@@ -26,6 +26,7 @@ from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import NODE_MIRROR_PODS, MirrorPodsParams
+from orchestr8.util import text_files
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -176,13 +177,13 @@ def _parse_document(data: bytes) -> dict[str, object]:
         raise BadRequest(f"the file is larger than {_FILE_BYTES} bytes")
     try:
         documents = yaml_values.documents(
-            data.decode("utf-8-sig"),
+            text_files.decode(data),
             depth=limits.JSON_DEPTH,
             values=limits.YAML_NODES,
             object_of=lambda pairs: {key: value for key, value, _ in pairs},
         )
         values = [value for _, value in documents if value is not None]
-    except (UnicodeDecodeError, yaml_values.YamlError) as error:
+    except (ValueError, yaml_values.YamlError) as error:
         raise BadRequest(f"the file is not valid YAML or JSON: {error}") from error
     if len(values) != 1 or not isinstance(values[0], dict) or values[0].get("kind") != "Pod":
         raise BadRequest("the file must contain exactly one object, of kind Pod")
