@@ -3,6 +3,9 @@
 Sources: RFC 9110 (CONNECT), RFC 1928 (SOCKS5) and RFC 1929 (its passwords). The proxy resolves the server's name.
 The daemons' CONNECT (outbound/connections.py) is separate: it needs trio, parses responses more strictly, and must not
 quote the proxy's address or response in errors.
+
+python-socks cannot replace this module. It rejects SOCKS passwords that are not ASCII, and leaves the rest of a CONNECT
+response in the tunnel if that response arrives in several packets.
 """
 
 from __future__ import annotations
