@@ -21,8 +21,8 @@ from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
 from orchestr8.api.encoding import base64_text
-from orchestr8.client import plain_yaml
 from orchestr8.errors import ConfigError
+from orchestr8.manifests import yaml_values
 from orchestr8.util import text_files
 
 # Duplicated from pki/kubeconfig.py, so that clients do not import the CA code.
@@ -222,15 +222,6 @@ def _load_pair(context: ssl.SSLContext, certificate_pem: bytes, key_pem: bytes) 
 def read_kubeconfig(path: Path) -> dict[str, Any]:
     """Parse one kubeconfig file. Raises ConfigError."""
     text = _read_text(path, path)
-    try:
-        return plain_yaml.read(text)
-    except plain_yaml.NotPlain:
-        return _read_any_yaml(path, text)
-
-
-def _read_any_yaml(path: Path, text: str) -> dict[str, Any]:
-    from orchestr8.manifests import yaml_values
-
     try:
         documents = yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_last_of_each_key)
         _, document = next(documents, (1, None))

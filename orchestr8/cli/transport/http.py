@@ -7,24 +7,29 @@ have reached a server is retried only if it is a read.
 from __future__ import annotations
 
 import json
+import re
+import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from http.client import HTTPS_PORT, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, RemoteDisconnected
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8 import __version__
 from orchestr8.cli.output.failures import DENIED, Failure
-from orchestr8.cli.transport.http_connection import HttpsConnection
 from orchestr8.client.access import Access, ssl_context, was_closed
 from orchestr8.client.failures import from_response, no_answer
-from orchestr8.errors import MasterReplaced, Unauthenticated, Unavailable
+from orchestr8.errors import BadRequest, MasterReplaced, Unauthenticated, Unavailable
 from orchestr8.rpc import tls_errors
 
 T = TypeVar("T")
 
 CONNECT_SECONDS = 5.0
 RESPONSE_SECONDS = 60.0
+_CHUNK_BYTES = 64 * 1024
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _NAME_MISMATCH = (62, 64)  # OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH
 
 JSON = "application/json"
@@ -66,7 +71,8 @@ class ApiClient:
         self._access = access
         self._ssl = ssl_context(access)
         self._servers = list(dict.fromkeys(servers or access.servers))
-        self._connection: HttpsConnection | None = None
+        self._socket: ssl.SSLSocket | None = None
+        self._response: HTTPResponse | None = None  # it keeps the socket open until it is closed too
         self.failed_over = False  # whether any server was unreachable or replaced
         self.masters_mark = ""  # from the last response; changes when the masters' addresses change
 
@@ -85,12 +91,12 @@ class ApiClient:
 
         Raises OutcomeUnknown if a write gets no response.
         """
-        connection = self._start_request(method, path, body, content_type, accept)
-        return ApiResponse(connection.status, self._read_body(method, connection), _warnings(connection))
+        response = self._start_request(method, path, body, content_type, accept)
+        return ApiResponse(response.status, self._read_body(method, response), _warnings(response))
 
-    def _read_body(self, method: str, connection: HttpsConnection) -> bytes:
+    def _read_body(self, method: str, response: HTTPResponse) -> bytes:
         try:
-            return b"".join(connection.body())
+            return b"".join(_read_chunks(response))
         except OSError as error:
             self.close()
             raise no_answer(method, self.server, error) from error
@@ -105,10 +111,11 @@ class ApiClient:
         body: Any = None,
     ) -> Iterator[bytes]:
         """Yield the chunks of a streaming response, such as logs or a watch. Raises Unavailable if it is cut off."""
-        connection = self._start_request(method, path, body, JSON, accept)
-        connection.socket.settimeout(silent_seconds)
+        response = self._start_request(method, path, body, JSON, accept)
+        assert self._socket is not None
+        self._socket.settimeout(silent_seconds)
         try:
-            yield from connection.body()
+            yield from _read_chunks(response)
         except OSError as error:
             raise Unavailable(f"the connection to {self.server} was lost: {error}") from error
         finally:
@@ -117,8 +124,7 @@ class ApiClient:
     def dial(self) -> ssl.SSLSocket:
         """Open a TLS connection for a WebSocket to the first reachable server. The caller must close it."""
         self.close()
-        sock = self._connect().detach()
-        self._connection = None
+        sock = self._connect()
         sock.settimeout(None)
         return sock
 
@@ -146,23 +152,25 @@ class ApiClient:
                 self.next_server()
 
     def close(self) -> None:
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
+        if self._response is not None:
+            self._response.close()
+        if self._socket is not None:
+            self._socket.close()
+        self._socket = self._response = None
 
-    def _start_request(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
-        """Send a request and return the connection, ready to read the body. Raises the server's error."""
+    def _start_request(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HTTPResponse:
+        """Send a request and return the response, whose body has not been read yet. Raises the server's error."""
 
-        def attempt() -> HttpsConnection:
-            connection = self._send(method, path, body, content_type, accept)
-            if connection.status >= 400:
-                raise from_response(connection.status, self._read_body(method, connection))
-            return connection
+        def attempt() -> HTTPResponse:
+            response = self._send(method, path, body, content_type, accept)
+            if response.status >= 400:
+                raise from_response(response.status, self._read_body(method, response))
+            return response
 
         return self.skipping_replaced(attempt)
 
-    def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
-        """Send a request and return the connection once the response headers have arrived."""
+    def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HTTPResponse:
+        """Send a request and return the response once its headers have arrived."""
         headers = [("Accept", accept), ("User-Agent", f"orchestr8/{__version__}"), *self.headers]
         data = None
         if body is not None:
@@ -171,17 +179,17 @@ class ApiClient:
         is_retryable = method == "GET"
         if is_retryable and self._on_stale is not None and "resourceVersion=" not in path:
             path += f"{'&' if '?' in path else '?'}resourceVersion=0"
-        if self._connection is not None and was_closed(self._connection.socket):
+        if self._socket is not None and was_closed(self._socket):
             self.close()
         for attempts_left in reversed(range(len(self._servers) + 1)):
-            was_reused = self._connection is not None
-            connection = self._connection or self._connect()
+            was_reused = self._socket is not None
+            self._socket = self._socket or self._connect()
             try:
-                connection.send_request(method, path, headers, data)
-                self.masters_mark = connection.header("orchestr8-masters")
-                if self._on_stale is not None and (stale_answer := _parse_stale_headers(connection)) is not None:
+                self._response = response = send_request(self._socket, self.server, method, path, headers, data)
+                self.masters_mark = response.headers.get("orchestr8-masters", "")
+                if self._on_stale is not None and (stale_answer := _parse_stale_headers(response)) is not None:
                     self._on_stale(stale_answer)
-                return connection
+                return response
             except OSError as error:
                 self.close()
                 if not was_reused:
@@ -204,21 +212,11 @@ class ApiClient:
                 f"{self.server} rejected this kubeconfig's certificate, which is valid until {until:%Y-%m-%d %H:%M} UTC"
             ) from error
 
-    def _open(self) -> HttpsConnection:
-        url = urlsplit(self.server)
-        host, port, tunnel = url.hostname or "", url.port or 443, None
-        if self._access.proxy_url:
-            from orchestr8.client.proxy import open_tunnel  # imported late to keep startup fast
-
-            tunnel = open_tunnel(self._access, host, port, CONNECT_SECONDS)
-        name = self._access.certificate_name(self.server)
-        return HttpsConnection(host, port, self._ssl, CONNECT_SECONDS, certificate_name=name, tunnel=tunnel)
-
-    def _connect(self) -> HttpsConnection:
+    def _connect(self) -> ssl.SSLSocket:
         problems = []
         for servers_left in reversed(range(len(self._servers))):
             try:
-                connection = self._open()
+                sock = open_socket(self._access, self._ssl, self.server)
             except ssl.SSLCertVerificationError as error:
                 if error.verify_code in _NAME_MISMATCH and servers_left and not self._access.tls_server_name:
                     # The name was removed from spec.api, but the masters' own addresses still work.
@@ -239,30 +237,91 @@ class ApiClient:
                 self.failed_over = True
                 self.next_server()
                 continue
-            connection.socket.settimeout(RESPONSE_SECONDS)
-            self._connection = connection
-            return connection
+            sock.settimeout(RESPONSE_SECONDS)
+            return sock
         raise Unavailable("no master is reachable: " + "; ".join(problems))
 
     def _fetch_certificate_ignoring_dates(self) -> dict[str, Any] | None:
         """Return the server's certificate, ignoring its validity period. No data is sent on that connection."""
         try:
-            with tls_errors.ignoring_validity(self._ssl), self._open().detach() as sock:
+            with tls_errors.ignoring_validity(self._ssl), open_socket(self._access, self._ssl, self.server) as sock:
                 return sock.getpeercert()
         except OSError:
             return None
 
 
-def _parse_stale_headers(connection: HttpsConnection) -> StaleAnswer | None:
+def open_socket(access: Access, context: ssl.SSLContext, server: str) -> ssl.SSLSocket:
+    """Connect to a server, through the kubeconfig's proxy if it has one. Raises OSError."""
+    url = urlsplit(server)
+    host, port = url.hostname or "", url.port or HTTPS_PORT
+    if access.proxy_url:
+        from orchestr8.client.proxy import open_tunnel  # imported late to keep startup fast
+
+        plain = open_tunnel(access, host, port, CONNECT_SECONDS)
+    else:
+        try:
+            plain = socket.create_connection((host, port), CONNECT_SECONDS)
+        except UnicodeError as error:
+            raise OSError(f"{host!r} is not a valid host name") from error
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    with plain:
+        return context.wrap_socket(plain, server_hostname=access.certificate_name(server))
+
+
+def send_request(
+    sock: ssl.SSLSocket, server: str, method: str, path: str, headers: Sequence[tuple[str, str]], body: bytes | None
+) -> HTTPResponse:
+    """Send a request and read the response's headers. Raises OSError, or BadRequest for an invalid path or header."""
+    if not (path.isascii() and path.isprintable()) or " " in path:
+        raise BadRequest(f"{path!r} is not a valid path: percent-encode spaces and special characters, as in %20")
+    url = urlsplit(server)
+    with _as_connection_error():
+        connection = HTTPConnection(url.hostname or "", url.port or HTTPS_PORT)
+        connection.default_port, connection.sock = HTTPS_PORT, sock
+        connection.putrequest(method, path)
+        for name, value in headers:
+            if _CONTROL_CHARACTER.search(value):  # http.client's own error would quote the value, which may be a token
+                raise BadRequest(f"the value of header {name} contains a line break or another control character")
+            connection.putheader(name, value.encode(errors="surrogateescape"))
+        if body is not None or method in ("POST", "PUT", "PATCH"):
+            connection.putheader("Content-Length", str(len(body or b"")))
+        connection.endheaders(body)
+        return connection.getresponse()
+
+
+def _read_chunks(response: HTTPResponse) -> Iterator[bytes]:
+    """Yield the body as it arrives, and close the response. Raises OSError."""
+    with response, _as_connection_error():
+        while chunk := response.read1(_CHUNK_BYTES):
+            yield chunk
+        if response.length:  # read1 does not report a body that is shorter than its Content-Length
+            raise IncompleteRead(b"")
+
+
+@contextmanager
+def _as_connection_error() -> Iterator[None]:
+    """Raise OSError for a malformed or truncated response, because it is handled like a broken connection."""
+    try:
+        yield
+    except IncompleteRead as error:
+        raise OSError("the response is truncated") from error
+    except RemoteDisconnected as error:
+        raise OSError("the server closed the connection") from error
+    except HTTPException as error:
+        raise OSError(f"invalid HTTP response: {str(error)[:80]!r}") from error
+
+
+def _parse_stale_headers(response: HTTPResponse) -> StaleAnswer | None:
     """Return the staleness headers of a response, or None if it was not a stale read."""
-    seconds = connection.header("orchestr8-stale-seconds")
+    seconds = response.headers.get("orchestr8-stale-seconds")
     if not seconds:
         return None
     is_known = seconds.replace(".", "", 1).isdecimal()
-    return StaleAnswer(connection.header("orchestr8-answered-by") or "?", float(seconds) if is_known else None)
+    return StaleAnswer(response.headers.get("orchestr8-answered-by") or "?", float(seconds) if is_known else None)
 
 
-def _warnings(connection: HttpsConnection) -> tuple[str, ...]:
+def _warnings(response: HTTPResponse) -> tuple[str, ...]:
     """Return the texts of the ``Warning: 299 - "text"`` headers."""
-    values = connection.headers.get("warning", ())
+    # http.client decodes headers as Latin-1, but Kubernetes writes UTF-8.
+    values = (each.encode("latin-1").decode(errors="replace") for each in response.headers.get_all("warning", ()))
     return tuple(value.partition('"')[2].rpartition('"')[0].replace('\\"', '"') or value for value in values)

@@ -102,8 +102,7 @@ async def _submit(owner: Owner, request: dict[str, Any]) -> Report:
 
     def post() -> str:
         connection = LockstepConnection(master.deps, master.api_closed)
-        connection.send_request("POST", path, [("Content-Type", "application/json")], body)
-        return b"".join(connection.body()).decode()
+        return connection.send_request("POST", path, [("Content-Type", "application/json")], body).read().decode()
 
     text = await owner.cluster.in_lockstep(post)
     return Report("result" in json.loads(text.splitlines()[-1]), text)

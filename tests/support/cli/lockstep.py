@@ -9,13 +9,14 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import functools
+import io
 import math
 import queue
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from concurrent.futures import Future
-from types import SimpleNamespace
+from http.client import HTTPMessage
 from typing import Any, ClassVar
 from urllib.parse import unquote
 
@@ -137,35 +138,48 @@ class LockstepClock(BlockingClock):
         return self._epoch + dt.timedelta(seconds=self.monotonic_seconds() - self._started_at)
 
 
-class LockstepConnection:
-    """Replaces an HTTPS connection with calls to a master's request handler. It breaks once ``closed`` is set."""
+class LockstepResponse(io.BufferedIOBase):
+    """Replaces the response of http.client."""
 
-    socket = SimpleNamespace(settimeout=lambda seconds: None, fileno=lambda: -1)
+    length = None
+
+    def __init__(self, status: int, headers: Iterable[tuple[str, str]], chunks: Iterator[bytes]) -> None:
+        self.status, self.headers, self._chunks = status, HTTPMessage(), filter(None, chunks)
+        for name, value in headers:
+            self.headers[name] = value
+
+    def read1(self, size: int = -1) -> bytes:
+        return next(self._chunks, b"")
+
+    def read(self, size: int | None = -1) -> bytes:
+        return b"".join(self._chunks)
+
+
+class LockstepConnection:
+    """Replaces a TLS socket with calls to a master's request handler. It breaks once ``closed`` is set."""
 
     def __init__(self, deps: ApiDeps, closed: trio.Event) -> None:
         assert Command.running is not None
         self._deps, self._closed, self._nursery = deps, closed, Command.running.nursery
 
-    def send_request(self, method: str, path: str, headers: Iterable[tuple[str, str]], body: bytes | None) -> None:
+    def send_request(
+        self, method: str, path: str, headers: Iterable[tuple[str, str]], body: bytes | None
+    ) -> LockstepResponse:
         bare, _, query = path.partition("?")
         fields = {name.lower(): value for name, value in headers}
         response = _in_event_loop(
             self._start, Request(method, unquote(bare), Query.parse(query), fields, body or b"", ADMIN)
         )
-        self.status, self._whole = response.status, None if isinstance(response, StreamResponse) else response.body
-        self.headers = {}
-        for name, value in response.headers:
-            self.headers.setdefault(name.lower(), []).append(value)
+        is_stream = isinstance(response, StreamResponse)
+        chunks = iter(lambda: _in_event_loop(self._receive), None) if is_stream else iter([response.body])
+        return LockstepResponse(response.status, response.headers, chunks)
 
-    def header(self, name: str) -> str:
-        return ",".join(self.headers.get(name, ()))
+    def settimeout(self, seconds: float | None) -> None:
+        """Do nothing: a command as a whole has a deadline."""
 
-    def body(self) -> Iterator[bytes]:
-        if self._whole is not None:
-            yield self._whole
-            return
-        while (chunk := _in_event_loop(self._receive)) is not None:
-            yield chunk
+    def fileno(self) -> int:
+        """Look closed, so that each request gets a new connection."""
+        return -1
 
     def close(self) -> None:
         self._is_client_gone = True

@@ -13,6 +13,7 @@ from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import trio
@@ -42,7 +43,8 @@ class Operator:
         kubeconfig = write_kubeconfig(home / "config", [f"https://{name}:6443" for name in world.masters])
         monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
         monkeypatch.setenv("HOME", str(home))
-        monkeypatch.setattr(http, "HttpsConnection", self._connect)
+        monkeypatch.setattr(http, "open_socket", lambda access, context, server: self._connect(server))
+        monkeypatch.setattr(http, "send_request", lambda sock, server, *request: sock.send_request(*request))
 
     @classmethod
     def of_api(cls, deps: ApiDeps, home: Path, monkeypatch: pytest.MonkeyPatch) -> Operator:
@@ -139,7 +141,8 @@ class Operator:
             cache.touch()  # it would expire in real time
         return CliRunner().invoke(main, shlex.split(line), stdin, catch_exceptions=False, obj=self._deps)
 
-    def _connect(self, name: str, *_: object, **__: object) -> LockstepConnection:
+    def _connect(self, server: str) -> LockstepConnection:
+        name = urlsplit(server).hostname
         master = self.world.masters[self._host if self._host in self.world.masters else name]
         if master.deps is None:
             raise ConnectionRefusedError

@@ -11,8 +11,6 @@ from orchestr8.api.apply import server_side
 from orchestr8.api.apply.layout import layout_of
 
 HEAVY = [
-    "email",
-    "yaml",
     "trio",
     "anyio",
     "structlog",
@@ -64,7 +62,7 @@ def test_apply_finds_the_model_of_a_common_kind_without_the_registry(name):
 
 
 def test_apply_does_not_import_all_kinds():
-    assert loaded("apply", "--help") == ["msgspec", "orchestr8.client.manifests", "yaml"]
+    assert loaded("apply", "--help") == ["msgspec", "orchestr8.client.manifests"]
 
 
 def test_help_imports_no_heavy_modules():
