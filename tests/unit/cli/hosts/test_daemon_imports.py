@@ -22,7 +22,7 @@ NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.hosts.masters.membershi
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "unneeded"),
-    [("master", {"dns", "pyrage", "requests", *optional_features.MODULES}), ("worker", {"jwt", "pysyncobj"})],
+    [("master", {"dns", "minio", "pyrage", "requests", *optional_features.MODULES}), ("worker", {"jwt", "pysyncobj"})],
 )
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
