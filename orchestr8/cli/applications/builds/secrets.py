@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import SECRET_ID
@@ -14,13 +15,25 @@ from orchestr8.errors import BadRequest
 _USAGE = "write id=NAME,src=FILE or id=NAME,env=VARIABLE"
 
 
-def read_build_secrets(options: Iterable[str]) -> dict[str, bytes]:
-    """Return the values by ID, for options in the syntax of `docker build --secret`. Raises BadRequest."""
-    return check_secrets(dict(map(_read_option, options)))
+class BuildSecret(NamedTuple):
+    """The source of a secret's value: either the file at ``path`` or an environment ``variable``."""
+
+    id: str
+    path: str = ""
+    variable: str = ""
 
 
-def build_secret_files(options: Iterable[str]) -> list[Path]:
-    return local_paths(path for _, path, _ in map(parse_secret_option, options) if path)
+def parse_build_secrets(options: Iterable[str], environment: Mapping[str, str]) -> tuple[BuildSecret, ...]:
+    return tuple(parse_build_secret(each, environment) for each in options)
+
+
+def read_build_secrets(secrets: Iterable[BuildSecret]) -> dict[str, bytes]:
+    """Return the values by ID. Raises BadRequest."""
+    return check_secrets({each.id: _read_secret(each) for each in secrets})
+
+
+def build_secret_files(secrets: Iterable[BuildSecret]) -> list[Path]:
+    return local_paths(each.path for each in secrets if each.path)
 
 
 def local_paths(paths: Iterable[str]) -> list[Path]:
@@ -47,22 +60,21 @@ def read_secret_file(name: str, path: str) -> bytes:
         raise BadRequest(f"cannot read the build secret {name} from {path}: {error.strerror}") from error
 
 
-def parse_secret_option(option: str) -> tuple[str, str, str]:
-    """Return the ID, and either the path or the variable. Raises BadRequest."""
+def parse_build_secret(option: str, environment: Mapping[str, str]) -> BuildSecret:
+    """Parse an option in the syntax of `docker build --secret`. Raises BadRequest."""
     fields = {key.lower(): value for key, _, value in (each.partition("=") for each in option.split(","))}
     name, kind = fields.pop("id", ""), fields.pop("type", "")
     path, variable = fields.pop("src", fields.pop("source", "")), fields.pop("env", "")
     if not name or fields or kind not in ("", "file", "env") or (path and variable):
         raise BadRequest(f"a build secret has the wrong format: {_USAGE}")  # the option may contain the value
-    if kind == "env" or (not kind and not path and name in os.environ):
+    if kind == "env" or (not kind and not path and name in environment):
         variable = variable or path or name
-    return name, "" if variable else path or name, variable
+    return BuildSecret(name, variable=variable) if variable else BuildSecret(name, path=path or name)
 
 
-def _read_option(option: str) -> tuple[str, bytes]:
-    name, path, variable = parse_secret_option(option)
-    if not variable:
-        return name, read_secret_file(name, path)
-    if variable not in os.environ:
-        raise BadRequest(f"cannot read the build secret {name}: the variable that it names is not set; export it")
-    return name, os.fsencode(os.environ[variable])
+def _read_secret(secret: BuildSecret) -> bytes:
+    if not secret.variable:
+        return read_secret_file(secret.id, secret.path)
+    if secret.variable not in os.environ:
+        raise BadRequest(f"cannot read the build secret {secret.id}: the variable that it names is not set; export it")
+    return os.fsencode(os.environ[secret.variable])

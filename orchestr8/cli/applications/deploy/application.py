@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from orchestr8.api.application import ApplicationSource
 from orchestr8.api.images.builds import ImageDetails
+from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
-from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document, main_container
+from orchestr8.applications.objects import APPLICATION_LABEL, ApplicationOrigin, DeployOptions, Document, main_container
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.release_request import ReleaseRequest, check_request
 from orchestr8.applications.update import object_names
 from orchestr8.cli.applications.app_releases import preview_release, run_release
 from orchestr8.cli.applications.builds.images import BuildRequest, build_image, prepare_image
+from orchestr8.cli.applications.databases.lookup import database_variables
 from orchestr8.cli.applications.deploy.branch import warn_if_following
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_asking_about_data
-from orchestr8.cli.applications.deploy.env_files import with_remembered_env_files, without_env_files
+from orchestr8.cli.applications.deploy.env_files import with_env_files, with_remembered_env_files, without_env_files
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
+from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import store_arguments
 from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.create.new_objects import container_name_for
 from orchestr8.cli.objects.operations.releases import find_releasing_master
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication, find_application
 from orchestr8.cli.objects.writing import ensure_namespace, read_objects, reference
@@ -28,6 +34,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
+from orchestr8.compose.objects import object_name
 from orchestr8.errors import Invalid
 from orchestr8.manifests.export import as_manifest
 
@@ -41,6 +48,32 @@ _FLAGS = {
     "rehearsePaths": "rehearse-path",
     "volume.storageClass": "storage-class",
 }
+
+
+def deploy_image(cluster: Cluster, sender: ChangeSender, request: DeployRequest) -> None:
+    image = request.application.image
+    release = container_release(cluster, request, object_name(container_name_for(image)), _image_origin(image))
+    release = replace(release, source=ApplicationSource(image=image))
+    deploy_application(cluster, sender, release, None, request.deleted_data)
+
+
+def container_release(
+    cluster: Cluster, request: DeployRequest, default_name: str, origin: ApplicationOrigin | None
+) -> ReleaseRequest:
+    """Return the request for the leader, with the variables of the databases and of the env files."""
+    given = request.application
+    app = replace(
+        given,
+        name=given.name or default_name,
+        is_name_implied=not given.name,
+        namespace=cluster.namespace,
+        databases=database_variables(cluster, request.databases),
+        volume=given.volume and replace(given.volume, storage_class=request.storage_class),
+        origin=origin,
+    )
+    if request.env_files is not None:
+        app = with_env_files(app, request.env_files or [os.devnull])
+    return replace(request.release, application=app)
 
 
 def deploy_application(
@@ -91,6 +124,13 @@ def deploy_application(
 
     cluster.applied.append(ResourceRef(APPLICATIONS, app.name, app.namespace))
     release_asking_about_data(cluster, request, deleted_data, check_and_release)
+
+
+def _image_origin(image: str) -> ApplicationOrigin:
+    try:
+        return ApplicationOrigin(repository=parse(image).name)
+    except InvalidImageName as error:
+        raise Failure(f"--image: {error.message}", exit_code=2) from error
 
 
 def _before_build(request: ReleaseRequest, deployment: Document | None) -> ReleaseRequest:

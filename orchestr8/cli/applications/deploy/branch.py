@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import re
-from collections.abc import Iterable
 from urllib.parse import quote
 
-import click
 import msgspec
 
-from orchestr8.api.images.builds import SECRET_ID
 from orchestr8.api.operation import CANCELLED
-from orchestr8.applications.git_release import FollowRequest, SecretKey
+from orchestr8.applications.git_release import FollowRequest
 from orchestr8.cli.applications.source_requests import Source, find_source, wait_for_answer, webhook_url
 from orchestr8.cli.objects.operations.releases import RELEASES_PATH, print_release
 from orchestr8.cli.objects.workloads.applications import list_applications
@@ -24,25 +20,6 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
 
 _ANSWER_SECONDS = 180.0
-
-
-def is_git_url(text: str) -> bool:
-    return re.match(r"[a-z+]+://|[\w.-]+@[^/]+:", text) is not None
-
-
-def parse_secret_keys(options: Iterable[str]) -> dict[str, SecretKey]:
-    """Parse --build-secret for a branch, whose builds cannot read this computer's files and variables."""
-    keys = {}
-    for option in filter(None, options):
-        fields = dict(each.partition("=")[::2] for each in option.split(","))
-        name, secret = fields.pop("id", ""), fields.pop("secret", "")
-        keys[name] = SecretKey(secret, fields.pop("key", name))
-        if fields or not secret or not re.match(SECRET_ID, name):
-            raise click.UsageError(
-                "--build-secret: the cluster builds a branch without this computer, so store the value with "
-                "`orchestr8 create secret generic SECRET --from-file KEY=FILE`, and write id=NAME,secret=SECRET,key=KEY"
-            )
-    return keys
 
 
 def check_not_duplicate(cluster: Cluster, url: str, default_name: str) -> None:

@@ -20,8 +20,6 @@ from orchestr8.util.terminal_text import sanitized
 
 def with_env_files(app: DeployOptions, paths: Sequence[str]) -> DeployOptions:
     """Return the application with the variables of these files. `--env-file /dev/null` leaves nothing to remember."""
-    if not paths:
-        return app
     absolute = (str(Path(each).absolute()).encode(errors="replace").decode() for each in paths if each != os.devnull)
     return replace(app, env_file=read_env_files(paths), env_file_paths=tuple(absolute))
 

@@ -6,11 +6,11 @@ import contextlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from orchestr8.api.application import BuildOptions
 from orchestr8.applications.objects import ApplicationOrigin
 from orchestr8.applications.origin import dockerfile_name, replacement_error
+from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import compose_path, recorded_path
 from orchestr8.cli.objects.workloads.applications import LiveApplication, find_application, list_applications
 from orchestr8.cli.output.failures import Failure
@@ -23,9 +23,9 @@ from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 _RECORD, _RECORD_ENTRIES = "deployed", 200
 
 
-def is_project(directory: Path, options: dict[str, Any]) -> bool:
+def is_project(directory: Path, request: DeployRequest) -> bool:
     has_file = any((directory / each).is_file() for each in COMPOSE_FILE_NAMES)
-    return any(options["file"]) or (has_file and not options["dockerfile"])
+    return bool(request.compose.files) or (has_file and not request.build.dockerfile)
 
 
 def directory_name(directory: Path) -> str:
@@ -39,13 +39,18 @@ class ApplicationLookup:
     computer has recorded a deployment to it. So is a project, whose name may have been changed on purpose.
     """
 
-    def __init__(self, cluster: Cluster, directory: Path, origin: ApplicationOrigin, options: dict[str, Any]) -> None:
-        self._cluster, self._directory, self._origin, self._options = cluster, directory, origin, dict(options)
-        self._is_project = is_project(directory, options)
-        self._implied_name = (
-            self._name_for(options["file"], options["env_file"]) if self._is_project else directory_name(directory)
-        )
-        self._name = object_name(options["name"]) if options["name"] else self._implied_name
+    def __init__(self, cluster: Cluster, directory: Path, origin: ApplicationOrigin, request: DeployRequest) -> None:
+        self._cluster = cluster
+        self._directory = directory
+        self._origin = origin
+        self._request = request
+        self._given_name = request.application.name
+        self._is_project = is_project(directory, request)
+        if self._is_project:
+            self._implied_name = self._name_for(request.compose.files or (), request.env_files or ())
+        else:
+            self._implied_name = directory_name(directory)
+        self._name = object_name(self._given_name) if self._given_name else self._implied_name
         self._namespace = cluster.explicit_namespace or (self._name if self._is_project else cluster.namespace)
 
     def find(self) -> LiveApplication | None:
@@ -54,7 +59,7 @@ class ApplicationLookup:
         default = LiveApplication.parse(stored) if stored else None
         upload = default.spec.source.upload if default else None
         is_foreign = default and upload and upload.directory and not self._is_from_here(default)
-        if (default is None or (is_foreign and not self._options["name"])) and (matches := self._search()):
+        if (default is None or (is_foreign and not self._given_name)) and (matches := self._search()):
             return self._checked(self._choose(matches))
         # The leader decides whether another directory may replace it.
         return self._checked(default) if default and upload and self._fits(default) else None
@@ -70,7 +75,7 @@ class ApplicationLookup:
 
     def record(self) -> None:
         """Note the name and namespace that the command has given, for later commands with and without its files."""
-        has_files = self._is_project and (self._options["file"] or self._options["env_file"])
+        has_files = self._is_project and (self._request.compose.files or self._request.env_files)
         names = {self._implied_name, self._name_for((), ()) if has_files else self._implied_name}
         entries = self._cluster.read_record(_RECORD)
         wanted = ([self._origin.directory, each, self._name, self._namespace] for each in sorted(names))
@@ -80,10 +85,7 @@ class ApplicationLookup:
     def _name_for(self, files: Sequence[str], env_files: Sequence[str]) -> str:
         from orchestr8.compose.files import Options, ProjectFiles
 
-        paths, env_files = (
-            [str(compose_path(self._directory, each)) for each in files if each],
-            [*filter(None, env_files)],
-        )
+        paths = [str(compose_path(self._directory, each)) for each in files]
         with contextlib.suppress(Orchestr8Error):  # the file may need the remembered options
             if all(Path(each).is_file() for each in (*paths, *env_files)):  # a pipe can be read only once
                 options = Options(paths, None, str(self._directory), env_files, (), os.environ)
@@ -94,8 +96,9 @@ class ApplicationLookup:
         """Return whether the command and the application agree on whether this is a Compose project."""
         source = app.spec.source
         if source.compose:
-            return self._is_project or bool(source.compose.files and not self._options["dockerfile"])
-        return not self._is_project or bool(source.build and source.build.dockerfile and not self._options["file"])
+            return self._is_project or bool(source.compose.files and not self._request.build.dockerfile)
+        has_dockerfile = bool(source.build and source.build.dockerfile)
+        return not self._is_project or (has_dockerfile and self._request.compose.files is None)
 
     def _is_from_here(self, app: LiveApplication) -> bool:
         upload, origin = app.spec.source.upload, self._origin
@@ -113,7 +116,7 @@ class ApplicationLookup:
             each
             for each in found
             if (upload := each.spec.source.upload) and upload.directory == directory and self._is_from_here(each)
-            if self._fits(each) and (not self._options["name"] or each.name == self._name) and not self._is_copy(each)
+            if self._fits(each) and (not self._given_name or each.name == self._name) and not self._is_copy(each)
         ]
 
     def _is_copy(self, app: LiveApplication) -> bool:
@@ -143,21 +146,20 @@ class ApplicationLookup:
 
     def _checked(self, app: LiveApplication) -> LiveApplication:
         """Raise Conflict if the command may be meant for a second application of the directory."""
-        options, source, host = self._options, app.spec.source, self._options["host"].main
-        if options["name"] or host in app.spec.hosts or not self._is_from_here(app):
+        source, host, dockerfile = app.spec.source, self._request.application.host, self._request.build.dockerfile
+        if self._given_name or host in app.spec.hosts or not self._is_from_here(app):
             return app
         has_other_host = bool(host and app.spec.hosts)
-        has_other_file = dockerfile_name(options["dockerfile"]) != dockerfile_name(
-            (source.build or BuildOptions()).dockerfile
-        )
+        has_other_file = dockerfile_name(dockerfile) != dockerfile_name((source.build or BuildOptions()).dockerfile)
         if self.is_default(app):
             is_doubtful = has_other_host and has_other_file
         else:
             files = tuple(
-                recorded_path(self._directory, compose_path(self._directory, each)) for each in options["file"] if each
+                recorded_path(self._directory, compose_path(self._directory, each))
+                for each in self._request.compose.files or ()
             )
             has_other_files = source.compose is not None and files not in ((), source.compose.files)
-            is_doubtful = has_other_host or has_other_files or bool(options["dockerfile"] and has_other_file)
+            is_doubtful = has_other_host or has_other_files or bool(dockerfile and has_other_file)
         if is_doubtful:
             raise replacement_error(app.given_name, self._origin, app.spec.hosts)
         return app

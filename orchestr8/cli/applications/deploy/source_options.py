@@ -11,12 +11,15 @@ import os
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
-from orchestr8.api.application import ApplicationSource, BuildOptions, ComposeOptions, UploadSource
+from msgspec.structs import replace
+
+from orchestr8.api.application import ApplicationSource, ApplicationSpec, BuildOptions, ComposeOptions, UploadSource
 from orchestr8.applications.objects import APPLICATION_LABEL, ApplicationOrigin, Document
-from orchestr8.cli.applications.builds.secrets import parse_secret_option
+from orchestr8.cli.applications.builds.secrets import BuildSecret, parse_build_secret
 from orchestr8.cli.applications.deploy.env_files import is_in_directory
+from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.objects.workloads.applications import LiveApplication
 from orchestr8.cli.objects.writing import read_objects, reference
 from orchestr8.cli.output import printing
@@ -26,63 +29,84 @@ from orchestr8.errors import Conflict, Forbidden, Invalid
 from orchestr8.util.terminal_text import sanitized
 
 
-def remembered_options(
-    cluster: Cluster, app: LiveApplication, directory: Path, given: dict[str, Any]
-) -> dict[str, Any]:
-    """Return the options that the user has omitted. Raises Failure if one must be repeated."""
+class RememberedFile(NamedTuple):
+    """A file that the Application names in the ``value`` of ``flag``."""
 
-    def inside(flag: str, path: str, shown: str = "") -> str:
-        if not is_in_directory(directory, file := str(directory.absolute() / path), Path.is_file):
-            raise _must_repeat(flag, shown or path, "which is not a file in the deployed directory")
-        return file
+    flag: str
+    value: str
+    path: Path
 
-    def secret(option: str) -> str:
-        name, path, _ = parse_secret_option(option)
-        if "," in (file := inside("--build-secret", path, option)):
-            raise _must_repeat("--build-secret", option, "whose full path has a comma")
-        return f"id={name},src={file}"
 
-    build, compose = app.spec.source.build or BuildOptions(), app.spec.source.compose
-    if compose:
-        readers: dict[str, Any] = {
-            "file": lambda: tuple(inside("-f", each) for each in compose.files),
-            "env_file": lambda: tuple(
-                each if each == os.devnull else inside("--env-file", each) for each in compose.env_files
-            ),
-            "profile": lambda: compose.profiles,
-            "service": lambda: compose.service if app.spec.hosts or given["host"].main else "",
-        }
+def restore_options(cluster: Cluster, request: DeployRequest, app: LiveApplication, directory: Path) -> DeployRequest:
+    """Return the request with the options that the user has omitted. Raises Failure if one must be repeated."""
+    request, files = with_remembered_options(request, app.spec, directory.absolute())
+    for file in files:
+        if not is_in_directory(directory, str(file.path), Path.is_file):
+            raise _must_repeat(file.flag, file.value, "which is not a file in the deployed directory")
+    source = app.spec.source
+    if request.build.args is None and not source.compose and source.build and source.build.args_secret:
+        return replace(request, build=replace(request.build, args=_read_arguments(cluster, app.name)))
+    return request
+
+
+def with_remembered_options(
+    request: DeployRequest, spec: ApplicationSpec, directory: Path
+) -> tuple[DeployRequest, list[RememberedFile]]:
+    """Fill in the omitted options, except for the build arguments, which are in a Secret. Pure.
+
+    Also return the files that this has added. The caller must check that they are in ``directory``, which is absolute.
+    """
+    files: list[RememberedFile] = []
+
+    def add_file(flag: str, path: str, value: str = "") -> str:
+        files.append(RememberedFile(flag, value or path, directory / path))
+        return str(directory / path)
+
+    def add_secret(value: str) -> BuildSecret:
+        secret = parse_build_secret(value, environment={})  # one with a variable has no path, and fails the check
+        return BuildSecret(secret.id, path=add_file("--build-secret", secret.path, value))
+
+    build, compose, env_files = request.build, request.compose, request.env_files
+    last_build = spec.source.build or BuildOptions()
+    if build.local is None:
+        build = replace(build, local=last_build.local)
+    if last := spec.source.compose:
+        if compose.files is None:
+            compose = replace(compose, files=tuple(add_file("-f", each) for each in last.files))
+        if env_files is None and last.env_files:
+            env_files = tuple(each if each == os.devnull else add_file("--env-file", each) for each in last.env_files)
+        if compose.profiles is None:
+            compose = replace(compose, profiles=last.profiles)
+        if compose.service is None and (spec.hosts or request.application.host):
+            compose = replace(compose, service=last.service)
     else:
-        readers = {
-            "dockerfile": lambda: build.dockerfile and inside("--dockerfile", build.dockerfile) and build.dockerfile,
-            "target": lambda: build.target,
-            "build_secret": lambda: tuple(map(secret, build.secrets)),
-            "build_arg": lambda: _read_arguments(cluster, app.name) if build.args_secret else (),
-        }
-    readers["local"] = lambda: build.local
-    return {name: read() for name, read in readers.items() if given[name] in (None, ())}
+        if build.dockerfile is None and last_build.dockerfile:
+            add_file("--dockerfile", last_build.dockerfile)
+            build = replace(build, dockerfile=last_build.dockerfile)
+        if build.target is None:
+            build = replace(build, target=last_build.target)
+        if build.secrets is None:
+            build = replace(build, secrets=tuple(map(add_secret, last_build.secrets)))
+    return replace(request, build=build, compose=compose, env_files=env_files), files
 
 
 def upload_source(
-    directory: Path, origin: ApplicationOrigin, options: dict[str, Any], name: str | None
+    directory: Path, origin: ApplicationOrigin, request: DeployRequest, name: str | None
 ) -> ApplicationSource:
     """Return the source of the container ``name``, or else of a Compose project."""
-    secrets = (
-        f"id={key},env={variable}" if variable else f"id={key},src={recorded_path(directory, Path(path).expanduser())}"
-        for key, path, variable in map(parse_secret_option, options["build_secret"])
-    )
+    flags = request.build
     build = BuildOptions(
-        dockerfile=recorded_path(directory, directory / options["dockerfile"]) if options["dockerfile"] else "",
-        target=options["target"] or "",
-        args_secret=_secret_name(name) if name and options["build_arg"] else "",
-        secrets=tuple(secrets),
-        local=bool(options["local"]),
+        dockerfile=recorded_path(directory, directory / flags.dockerfile) if flags.dockerfile else "",
+        target=flags.target or "",
+        args_secret=_secret_name(name) if name and flags.args else "",
+        secrets=tuple(_recorded_secret(directory, each) for each in flags.secrets or ()),
+        local=bool(flags.local),
     )
     compose = ComposeOptions(
-        files=tuple(recorded_path(directory, compose_path(directory, each)) for each in options["file"]),
-        profiles=options["profile"],
-        env_files=tuple(recorded_path(directory, Path(each)) for each in options["env_file"]),
-        service=options["service"] or "",
+        files=tuple(recorded_path(directory, compose_path(directory, each)) for each in request.compose.files or ()),
+        profiles=request.compose.profiles or (),
+        env_files=tuple(recorded_path(directory, Path(each)) for each in request.env_files or ()),
+        service=request.compose.service or "",
     )
     return ApplicationSource(
         upload=UploadSource(directory=origin.directory, repository=origin.repository),
@@ -118,10 +142,16 @@ def store_arguments(cluster: Cluster, name: str, arguments: Mapping[str, str]) -
         printing.print_warnings([f"repeat --build-arg next time, because its values were not stored: {error.message}"])
 
 
-def _read_arguments(cluster: Cluster, name: str) -> tuple[str, ...]:
+def _recorded_secret(directory: Path, secret: BuildSecret) -> str:
+    if secret.variable:
+        return f"id={secret.id},env={secret.variable}"
+    return f"id={secret.id},src={recorded_path(directory, Path(secret.path).expanduser())}"
+
+
+def _read_arguments(cluster: Cluster, name: str) -> dict[str, str]:
     with contextlib.suppress(Conflict, Forbidden):
         if secret := _find_secret(cluster, name):
-            return tuple(f"{key}={os.fsdecode(base64.b64decode(each))}" for key, each in secret.get("data", {}).items())
+            return {key: os.fsdecode(base64.b64decode(each)) for key, each in secret.get("data", {}).items()}
     raise _must_repeat("--build-arg", "NAME=VALUE", f"but the Secret {_secret_name(name)} cannot be read")
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
-from orchestr8.cli.applications.builds.secrets import read_build_secrets
+from orchestr8.cli.applications.builds.secrets import parse_build_secrets, read_build_secrets
 from orchestr8.errors import BadRequest
 
 
@@ -18,10 +19,14 @@ def sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("large").write_bytes(bytes(70_000))
 
 
+def read_options(options: list[str]) -> dict[str, bytes]:
+    return read_build_secrets(parse_build_secrets(options, os.environ))
+
+
 def test_options_have_dockers_syntax() -> None:
-    files = read_build_secrets(["id=a,src=key", "type=file,source=key,id=b", "id=key"])
+    files = read_options(["id=a,src=key", "type=file,source=key,id=b", "id=key"])
     assert files == dict.fromkeys(("a", "b", "key"), b"file\0\n")
-    variables = read_build_secrets(["id=a,env=TOKEN", "type=env,id=b,src=TOKEN", "id=TOKEN"])
+    variables = read_options(["id=a,env=TOKEN", "type=env,id=b,src=TOKEN", "id=TOKEN"])
     assert variables == dict.fromkeys(("a", "b", "TOKEN"), b"variable")
 
 
@@ -37,5 +42,5 @@ def test_options_have_dockers_syntax() -> None:
 )
 def test_mistakes_are_explained_without_the_value(option: str, message: str) -> None:
     with pytest.raises(BadRequest, match=message) as raised:
-        read_build_secrets([option])
+        read_options([option])
     assert "hunter2" not in raised.value.message
