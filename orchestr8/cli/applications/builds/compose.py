@@ -22,7 +22,7 @@ from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.from_docker.images import imports_name, read_imports
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
-from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.errors import BadRequest, Forbidden
 
 
 def service_builds(builds: Mapping[str, ImageBuild], *, dry_run: bool) -> dict[str, ServiceBuild]:
@@ -44,7 +44,7 @@ def services_without_image(objects: ProjectObjects, project: Project) -> list[st
     cluster, workloads = objects.cluster, objects.of_kinds(*WORKLOAD_KINDS)
     try:
         loaded = cluster.api.get(find_image_paths(cluster).images)["items"]
-    except (Forbidden, NotFound):  # this user cannot build either
+    except Forbidden:  # this user cannot build either
         return []
     imported = read_imports((objects.get("ConfigMap", imports_name(project.name)) or {}).get("data", {}))
     kept = {

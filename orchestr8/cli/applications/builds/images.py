@@ -38,7 +38,7 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
-from orchestr8.errors import AlreadyExists, BadRequest, Forbidden, NotFound
+from orchestr8.errors import AlreadyExists, BadRequest, Forbidden
 from orchestr8.util.terminal_text import sanitized
 
 __all__ = ["BuildRequest", "BuiltImage", "ImageBuild", "build_image", "has_earlier_build", "prepare_image"]
@@ -103,10 +103,7 @@ class ImageBuild:
         self.paths = paths = find_image_paths(cluster)
         if request.local and paths.is_namespaced:
             raise Forbidden("only cluster administrators may upload an image: omit --local, or use a registry")
-        try:
-            self._ready = set(cluster.api.get(f"{paths.route}/nodes")["nodes"])
-        except NotFound as error:
-            raise Forbidden("the master runs a version in which only cluster administrators may build") from error
+        self._ready = set(cluster.api.get(f"{paths.route}/nodes")["nodes"])
         self._nodes = cluster.api.get(paths.nodes)["items"]
         self._loaded = cluster.api.get(paths.images)["items"]
         self._prefix = f"localhost/{cluster.namespace}/{request.name}:"
@@ -198,7 +195,7 @@ class ImageBuild:
         return name, [each for each in self._earlier if _name(each).startswith(name)]
 
     def _built_image(self, name: str, details: ImageDetails) -> BuiltImage:
-        # Released workers and masters do not report a health check.
+        # The stored details of an image that an earlier release has built may lack its health check.
         health_check = details.health_check or self._dockerfile.details().health_check
         return BuiltImage(name, details.ports, details.volumes, details.architecture, health_check)
 

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from orchestr8 import limits
 from orchestr8.api.images.builds import BuildEvent, BuildParams, BuildResult
 from orchestr8.applications.build_objects import BUILD_POD_HINT, build_pod, pull_hint
-from orchestr8.applications.build_placement import upgrade_needed
 from orchestr8.cli.applications.builds.context import BuildContext
 from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.data.image_distribution import ImagePaths, upload_blobs
@@ -24,7 +23,7 @@ from orchestr8.cli.output.operation_output import print_log_line
 from orchestr8.cli.transport.cluster import Cluster, split_lines
 from orchestr8.client.image_archive import Part
 from orchestr8.compose.objects import Object
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, Orchestr8Error, Unavailable
 from orchestr8.util.build_output import BuildOutput
 
 
@@ -46,8 +45,6 @@ def build_on_node(
         path = f"{paths.route}/builds?{urlencode({'node': name, **name_image()})}"
         try:
             return _follow_build(cluster, request, params, name, path)
-        except NotFound as error:
-            raise upgrade_needed("the master runs") from error
         except Unavailable as error:
             raise Failure(f"the build on {name} was interrupted: {error.message}", "run the command again") from error
 
@@ -58,12 +55,8 @@ def _follow_build(
     body = msgspec.json.encode(params)
     chunks = cluster.api.stream(path, method="POST", body=body, silent_seconds=6 * limits.BUILD_HEARTBEAT_SECONDS)
     event, output = BuildEvent(), BuildOutput()
-    is_confirmed = not params.secrets
     for line in split_lines(chunks):
         event = msgspec.json.decode(line, type=BuildEvent)
-        is_confirmed |= event.has_secrets
-        if not is_confirmed and (event.output or event.result):
-            raise upgrade_needed("a master runs", "use build secrets")
         for text in output.add(event.output):
             print_log_line(text)
     if event.error:
