@@ -17,20 +17,51 @@ from orchestr8.applications.databases.scripts import read_script
 POSTGRES = "postgres"
 
 # As process 1, a shell ignores a signal for which it has no trap.
-_PROLOGUE = read_script("prologue.sh")
+_PROLOGUE = r"""trap 'exit 1' INT TERM
+case $DATABASE_PASSWORD in '' | *[!A-Za-z0-9._~-]*)
+  echo 'DATABASE_PASSWORD must consist of letters, digits and ._~-' >&2
+  exit 1
+esac
+"""
 
 # The time zones are loaded again whenever the image has other ones.
 _START_MARIADB = read_script("start_mariadb.sh")
 # Opening a view can call the application's functions with root's rights, so this reads only tables, unlike a dump.
-_CHECK_MARIADB = read_script("check_mariadb.sh")
+_CHECK_MARIADB = r"""ls /data/mariadb/mysql >/dev/null
+mariadbd --datadir=/data/mariadb --socket=/tmp/mariadb.sock --pid-file=/tmp/mariadb.pid \
+  --skip-networking --skip-grant-tables --skip-slave-start &
+until mariadb -S /tmp/mariadb.sock -e 'select 1' >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
+mariadb -S /tmp/mariadb.sock --quick --default-character-set=utf8mb4 --delimiter=// >/dev/null <<'END'
+for t in (
+  select replace(table_schema, '`', '``') as db, replace(table_name, '`', '``') as name from information_schema.tables
+  where table_type not like '%VIEW' and table_schema <> 'performance_schema'
+) do execute immediate concat('select * from `', t.db, '`.`', t.name, '`'); end for //
+END
+"""
 
-_START_VALKEY = read_script("start_valkey.sh")
-_CHECK_VALKEY = read_script("check_valkey.sh")
+_START_VALKEY = r"""umask 077
+mkdir -p /data/valkey
+exec valkey-server - <<END
+dir /data/valkey
+appendonly yes
+appendfsync always
+save ""
+requirepass $DATABASE_PASSWORD
+END
+"""
+_CHECK_VALKEY = r"""ls /data/valkey/appendonlydir/*.manifest >/dev/null
+valkey-server --dir /data/valkey --appendonly yes --port 0 --unixsocket /tmp/valkey.sock &
+until valkey-cli -s /tmp/valkey.sock dbsize 2>/dev/null | grep -q '^[0-9]'; do kill -0 $!; sleep 0.2; done
+"""
 _MARIADB_AS_APP = 'MYSQL_PWD=$DATABASE_PASSWORD exec mariadb -S /tmp/mariadb.sock -u app app "$@"'
 # Completion of names would open every view.
 _MARIADB_AS_ROOT = 'exec mariadb -S /tmp/mariadb.sock -u "$(id -un)" --skip-auto-rehash app "$@"'
 # -e has no effect on redirected commands. Their errors appear as a code and a message, followed by an empty line.
-_VALKEY_CLIENT = read_script("valkey_client.sh")
+_VALKEY_CLIENT = r"""export REDISCLI_AUTH="$DATABASE_PASSWORD"
+if [ -t 0 ] || [ $# -gt 0 ]; then exec valkey-cli -e "$@"; fi
+valkey-cli 2>&1 | awk '{ print } is_error && $0 == "" || /^(Invalid argument.s.|Could not connect to)/ { status = 1 }
+  { is_error = /^(ERR|WRONG[A-Z]+|NO[A-Z]+|BUSY[A-Z]*|EXECABORT|OOM|READONLY|MISCONF|LOADING) / } END { exit status }'
+"""
 _PSQL = "exec psql -v ON_ERROR_STOP=1"
 
 

@@ -13,7 +13,15 @@ _REPLAY = read_script("replay_wal.sh")
 
 # PostgreSQL keeps its WAL for as long as this command fails, so it drops a segment instead, and the node notices the
 # gap. The spool takes at most 4 GiB or half of the free space, and is given up if less than 64 MiB are free.
-_SPOOL = read_script("spool_wal.sh")
+_SPOOL = r"""[ -e /data/wal/position ] || exit 0
+free=$(df -Pm /data | awk 'NR == 2 { print $4 }') used=$(($(ls /data/wal | grep -c '^0') * 16))
+if [ "$free" -lt 64 ]; then
+  rm -f /data/wal/0*
+elif [ $used -lt "$free" ] && [ $used -lt 4096 ]; then
+  cp -p "$1" /data/wal/new && sync /data/wal/new && mv /data/wal/new "/data/wal/$2" || rm -f /data/wal/new
+fi
+exit 0
+"""
 
 # An administrator's own archiving takes precedence. A run that a crash or snapshot has cut off ends at its last write.
 _BEGIN_RUN = rf"""begin_run() {{

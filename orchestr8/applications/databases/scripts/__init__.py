@@ -1,4 +1,4 @@
-"""The shell scripts of database pods that need no values from Python.
+"""The long shell scripts of database pods that need no values from Python.
 
 Their text becomes part of a pod's command, so even a new comment changes the pod: see start_scripts.py.
 """
