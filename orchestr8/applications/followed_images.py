@@ -80,7 +80,8 @@ def pinned_images(objects: Iterable[Document]) -> dict[str, str]:
 
 def with_pins(workload: Document, images: Mapping[str, str]) -> Document:
     """Return the workload with the image that ``images`` has for each tag. A digest that the user has written stays."""
-    pins, result = pinned_images([workload]), copy.deepcopy(workload)
+    pins = pinned_images([workload])
+    result = copy.deepcopy(workload)
     for container in result["spec"]["template"]["spec"]["containers"]:
         tag = container["image"].partition("@")[0]
         if tag in images and container["image"] in (tag, *pinned_images([workload]).values()):

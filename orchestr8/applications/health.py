@@ -43,7 +43,8 @@ def use_path(container: Document, name: str, probe: Document) -> None:
 def use_health_check(deployment: Document, check: ImageHealthCheck | None) -> None:
     """Replace the default probes, or those of an earlier HEALTHCHECK, with those that suit the image."""
     template, container = deployment["spec"]["template"], main_container(deployment)
-    earlier, has_port = recorded_check(template), any(e.get("name") == PORT_NAME for e in container.get("ports", ()))
+    earlier = recorded_check(template)
+    has_port = any(e.get("name") == PORT_NAME for e in container.get("ports", ()))
     defaults = readiness_probes(PORT_NAME) if has_port else {}
     derived = _check_probes(earlier) if earlier else defaults
     if any(_handler(container.get(name, {})) != _handler(derived.get(name, {})) for name in PROBES):

@@ -22,7 +22,8 @@ class ProcfileOptions(msgspec.Struct, frozen=True):
 
     def add_to(self, request: ReleaseRequest) -> ReleaseRequest:
         """The request's own release command and workers take precedence."""
-        app, edit = request.application, request.application.edit or SpecEdit()
+        app = request.application
+        edit = request.application.edit or SpecEdit()
         edited = {each.name for each in edit.workers} | {name for _, name in edit.removed_objects}
         if workers := [each for each in self.workers if each.name not in edited]:
             app = replace(app, edit=replace(edit, workers=(*edit.workers, *workers)))
@@ -32,12 +33,15 @@ class ProcfileOptions(msgspec.Struct, frozen=True):
 
 def procfile_options(text: str, name_worker: Callable[[str], str], running: Iterable[WorkerSpec]) -> ProcfileOptions:
     """Raises BadRequest."""
-    commands, live = read_procfile(text), {each.name: each for each in running}
+    commands = read_procfile(text)
+    live = {each.name: each for each in running}
     workers, env = [], {}
     for process in sorted(commands.keys() - {"web", "release"}):
         # Workers inherit the application's variables, so a rollback restores their commands with the image.
-        name, variable = name_worker(process), f"PROCFILE_{process.upper().replace('-', '_')}"
-        env[variable], command = shell_script(commands[process]), ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
+        name = name_worker(process)
+        variable = f"PROCFILE_{process.upper().replace('-', '_')}"
+        env[variable] = shell_script(commands[process])
+        command = ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
         if (worker := live.get(name, WorkerSpec(name))).command != command:
             workers.append(replace(worker, command=command))
     return ProcfileOptions(commands.get("release"), env, tuple(workers))

@@ -54,7 +54,9 @@ def find_links(page: SitePage, body: bytes) -> Iterator[SitePage]:
 
 def compare_pages(old: PageResults, new: PageResults, required: Collection[SitePage]) -> tuple[list[str], list[str]]:
     """Describe the pages that the new version breaks, and those that it seems to remove on purpose."""
-    broken, removed, worked = list[str](), list[str](), set(old.working)
+    broken = list[str]()
+    removed = list[str]()
+    worked = set(old.working)
     # An asset's name may change with each version, so its directory shows whether it had already failed.
     failing = {posixpath.dirname(each.path) for each in old.statuses.keys() - worked if each.is_asset}
     for page, status in new.statuses.items():

@@ -72,14 +72,16 @@ def compose_dockerfile(files: _Files) -> str:
 
 def _python_lines(files: _Files, web: str) -> Iterator[str]:
     lock = next(filter(files.__contains__, _PYTHON_INSTALLS))
-    tool, manifests = _PYTHON_INSTALLS[lock].split()[0], sorted(files.keys() & {lock, "pyproject.toml", "Pipfile"})
+    tool = _PYTHON_INSTALLS[lock].split()[0]
+    manifests = sorted(files.keys() & {lock, "pyproject.toml", "Pipfile"})
     declared = "\n".join(files[each] for each in manifests)
     required = re.findall(r"""(?m)^(?:requires-python|python|python_version) *= *["'](.*)["']""", declared)
     stated = [files.get(".python-version"), files.get("runtime.txt"), *required]
     yield f"FROM {_base_image('python', '3.13', files, stated)}\nENV PIP_NO_CACHE_DIR=1 PYTHONUNBUFFERED=1"
     yield "RUN python -m venv /opt/venv" + ("" if tool == "pip" else f" && pip install {tool}")
     yield "ENV VIRTUAL_ENV=/opt/venv PATH=/opt/venv/bin:$PATH FORWARDED_ALLOW_IPS=*"
-    web, install = web or _python_server(files), _PYTHON_INSTALLS[lock]
+    web = web or _python_server(files)
+    install = _PYTHON_INSTALLS[lock]
     if (server := web.split()[0]) in ("gunicorn", "uvicorn"):  # this keeps a locked version
         install += f" && pip install {server}"
     needs_source = lock == "pyproject.toml" or re.search(r"(?m)^[-.]|workspace|\bpath *=|dynamic", declared)
@@ -106,7 +108,8 @@ def _node_lines(files: _Files, web: str) -> Iterator[str]:
         package = msgspec.json.decode(files["package.json"], type=_Package)
     except (msgspec.DecodeError, RecursionError) as error:
         raise BadRequest(f"package.json: {error}") from error
-    lock, build = next(filter(files.__contains__, _NODE_INSTALLS)), package.scripts.get("build", "")
+    lock = next(filter(files.__contains__, _NODE_INSTALLS))
+    build = package.scripts.get("build", "")
     stated = [files.get(".nvmrc"), files.get(".node-version"), package.engines.get("node")]
     yield f"FROM {_base_image('node', '24', files, stated)} AS build"
     needs_source = ".npmrc" in files or re.search(r'"(workspaces|\w*install|prepare)"|"file:', files["package.json"])

@@ -100,7 +100,16 @@ def create_backup_of_stopped_master(
         keys.save(location.pki, host_keys)
     dump = StateDump(state.revision, state.dump_for_backup())
     return create_backup(
-        location, own, me, dump, members=members, epoch=epoch, key=host_keys[0], reason=reason, now=now, rng=rng
+        location,
+        own,
+        me,
+        dump,
+        members=members,
+        epoch=epoch,
+        key=host_keys[0],
+        reason=reason,
+        now=now,
+        rng=rng,
     )
 
 

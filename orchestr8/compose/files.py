@@ -87,7 +87,8 @@ class ProjectFiles:
 
     def translate_template(self) -> dialect.Template | None:
         """Call this once, before ``model``. Return None for an ordinary project."""
-        documents, scope = [each.value for path in self._paths for each in self._documents(path)], self.scope
+        documents = [each.value for path in self._paths for each in self._documents(path)]
+        scope = self.scope
         text = "\n".join(self._text_of.values())
         try:
             found, variables = dialect.translate(documents, text, scope.variables, lambda e: self.exists(scope.path(e)))

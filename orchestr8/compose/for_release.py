@@ -248,7 +248,8 @@ class _Converter:
         """
         live, checks = {service_of(each): each for each in self._workloads}, {}
         for name in frontends.serving_ports(self._written, frontend):
-            running, build = live.get(label_value(name)), self._source.builds.get(name)
+            running = live.get(label_value(name))
+            build = self._source.builds.get(name)
             check, service = (
                 recorded_check(running["spec"]["template"]) if running else None,
                 self._written.services[name],

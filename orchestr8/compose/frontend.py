@@ -63,7 +63,8 @@ def with_file_hosts(change: HostChange, settings: ProjectSettings, live: Object 
 
 def choose_frontend(project: Project, host: str, service: str, port: int | None, live: Object | None) -> Frontend:
     """Complete the user's choice from the ``live`` Service of an earlier run, or from the file. Raises BadRequest."""
-    earlier, sites = backend_of(live), project.template.sites if project.template else []
+    earlier = backend_of(live)
+    sites = project.template.sites if project.template else []
     if not (service := service or earlier or (sites[0].service if sites else "")):
         listening = [name for name, each in project.services.items() if _tcp_ports(each)] or list(project.services)
         on_http = [name for name in listening if any(map(uses_proxy_port, project.services[name].get("ports", ())))]

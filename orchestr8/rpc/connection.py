@@ -27,7 +27,8 @@ from orchestr8.rpc.tcp_state import ReportsTcpState, TcpState
 from orchestr8.rpc.tls import TlsStream
 from orchestr8.util.wakeup import next_tick
 
-_READ_BYTES, _WRITE_BYTES = 64 * limits.KIB, 32 * limits.KIB
+_READ_BYTES = 64 * limits.KIB
+_WRITE_BYTES = 32 * limits.KIB
 _CLOSE_TIMEOUT_SECONDS = 1.0  # time allowed for sending the final frame and closing the transport
 
 

@@ -115,7 +115,8 @@ class Clock:
         now = self.now().timestamp()
         step = now - self.monotonic_seconds() - self._offset_seconds
         self._offset_seconds += step
-        suspended, self._suspended_seconds = self._suspended_seconds, self._read_suspended_seconds()
+        suspended = self._suspended_seconds
+        self._suspended_seconds = self._read_suspended_seconds()
         if abs(step) >= _STEP_SECONDS_MIN:
             step = round(step - (self._suspended_seconds - suspended))  # that time has really passed
             # A step back adds no jump, and shortens the jumps that it undoes.

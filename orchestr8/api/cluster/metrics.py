@@ -66,7 +66,18 @@ def _pod_metrics_row(metrics: PodMetrics, now: dt.datetime) -> list[Cell]:
 
 KINDS: tuple[Kind, ...] = (
     Kind(
-        cls=NodeMetrics, plural="nodes", namespaced=False, verbs=("get", "list"), columns=_USAGE, row=_node_metrics_row
+        cls=NodeMetrics,
+        plural="nodes",
+        namespaced=False,
+        verbs=("get", "list"),
+        columns=_USAGE,
+        row=_node_metrics_row,
     ),
-    Kind(cls=PodMetrics, plural="pods", verbs=("get", "list"), columns=_USAGE, row=_pod_metrics_row),
+    Kind(
+        cls=PodMetrics,
+        plural="pods",
+        verbs=("get", "list"),
+        columns=_USAGE,
+        row=_pod_metrics_row,
+    ),
 )

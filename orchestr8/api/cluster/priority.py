@@ -39,7 +39,10 @@ class PriorityClass(Object, frozen=True, kw_only=True):
 
 def _system_class(name: str, value: int, description: str) -> PriorityClass:
     return PriorityClass(
-        metadata=ObjectMeta(name=name), value=value, description=description, preemption_policy=PREEMPTION_POLICIES[0]
+        metadata=ObjectMeta(name=name),
+        value=value,
+        description=description,
+        preemption_policy=PREEMPTION_POLICIES[0],
     )
 
 

@@ -39,7 +39,11 @@ KINDS: tuple[Kind, ...] = (
         short_names=("sa",),
         subresources=(
             Subresource(
-                name="token", kind="TokenRequest", group="authentication.k8s.io", cls=TokenRequest, verbs=("create",)
+                name="token",
+                kind="TokenRequest",
+                group="authentication.k8s.io",
+                cls=TokenRequest,
+                verbs=("create",),
             ),
         ),
         level=0,

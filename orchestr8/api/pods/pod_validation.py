@@ -86,7 +86,11 @@ def _check_spec(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     if context is not None:
         field_path = f"{path}.securityContext"
         check_ids(
-            errors, field_path, runAsUser=context.run_as_user, runAsGroup=context.run_as_group, fsGroup=context.fs_group
+            errors,
+            field_path,
+            runAsUser=context.run_as_user,
+            runAsGroup=context.run_as_group,
+            fsGroup=context.fs_group,
         )
         for index, group in enumerate(context.supplemental_groups):
             check_ids(errors, field_path, **{f"supplementalGroups[{index}]": group})

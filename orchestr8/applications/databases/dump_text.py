@@ -37,7 +37,9 @@ _DEFINER = re.compile(rb"^((?:/\*!\d+ |CREATE\b)[^`'\"]*)DEFINER=(?:`[^`]*`)+(?:
 
 def translate_postgres_dump(dump: Iterable[bytes], extensions: set[str]) -> Iterator[bytes]:
     """Yield psql's input, and add the extensions of the schema public to ``extensions``. Raises BadRequest."""
-    splitter, is_copying, databases = _StatementSplitter(), False, set()
+    splitter = _StatementSplitter()
+    is_copying = False
+    databases = set()
     for number, line in enumerate(_check_complete(dump), 1):
         if b"\0" in line:  # psql would lose track of where its lines begin
             raise BadRequest(f"line {number} is not SQL text: use a plain, custom or tar dump from pg_dump")
@@ -79,7 +81,8 @@ def translate_mariadb_dump(dump: Iterable[bytes]) -> Iterator[bytes]:
         omitted = rb"USE |(/\*!\d+ )?(CREATE|DROP) DATABASE |SET @@(GLOBAL\.GTID_PURGED|SESSION\.SQL_LOG_BIN)"
         if is_omitting or re.match(omitted, line):
             _, semicolon, rest = line.partition(b";")
-            is_omitting, line = not semicolon and not line.startswith(b"USE "), rest or b"\n"
+            is_omitting = not semicolon and not line.startswith(b"USE ")
+            line = rest or b"\n"
         yield _DEFINER.sub(rb"\1", re.sub(rb"\AALTER DATABASE `[^`]*`", b"ALTER DATABASE", line))
     yield f"{END_OF_INPUT}\n".encode()
 
@@ -104,7 +107,9 @@ class _StatementSplitter:
     """Finds the semicolons outside of quotes, comments, parentheses and BEGIN ATOMIC blocks."""
 
     def __init__(self) -> None:
-        self._text, self._quote, self._previous = bytearray(), b"", b""
+        self._text = bytearray()
+        self._quote = b""
+        self._previous = b""
         self._depth = self._blocks = 0
 
     @property

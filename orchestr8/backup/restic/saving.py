@@ -56,13 +56,15 @@ async def save_backup(
     labels += _survey_labels(survey)
     if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
         guard = None
-        source, labels = Path(invocation.environment["TMPDIR"], tags.EMPTY), [*labels, tags.EMPTY]
+        source = Path(invocation.environment["TMPDIR"], tags.EMPTY)
+        labels = [*labels, tags.EMPTY]
         source.mkdir(exist_ok=True)
         (source / ".orchestr8-empty-volume").touch()
     snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
     failures: list[ResticFailed | OSError] = []
     # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
-    stalled, progress = trio.move_on_after(STALLED_SECONDS), (0, 0)
+    stalled = trio.move_on_after(STALLED_SECONDS)
+    progress = (0, 0)
 
     def on_line(line: bytes) -> None:
         nonlocal snapshot_id, size_bytes, progress

@@ -124,7 +124,8 @@ def expired_snapshots(
     now = newest_first[0].time
     kept += _kept_for_periods([each for each in newest_first if each.time <= now], keep)
     kept += _kept_for_periods([each for each in newest_first if each.time > now], keep)
-    runs, complete = {each.tag(RUN) for each in kept}, {each.tag(RUN) for each in newest_first}
+    runs = {each.tag(RUN) for each in kept}
+    complete = {each.tag(RUN) for each in newest_first}
     return [each for each in own if each.tag(RUN) not in runs and (each.time < now or each.tag(RUN) in complete)]
 
 

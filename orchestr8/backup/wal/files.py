@@ -81,13 +81,15 @@ class WalFiles:
         if last < newest:  # the next segment may have commits of the same second
             runs = [each if each.end < written else ServerRun(each.start, written - 1) for each in runs]
         paths = [segments[each] for each in range(position.next, last + 1)]
-        fingerprint, has_lost_wal = f"{last} {written_ns} {runs[-1:]}", stored is not None and not is_intact
+        fingerprint = f"{last} {written_ns} {runs[-1:]}"
+        has_lost_wal = stored is not None and not is_intact
         return WalBatch(position, paths, tuple(runs), fingerprint, last == newest, has_lost_wal) if runs else None
 
     def copy_batch(self, batch: WalBatch, directory: Path) -> int:
         """Copy the segments to a private directory, and return the position after their last byte."""
         for path in batch.paths:
-            data, copy = self._read_segment(path), directory / Path(path).name
+            data = self._read_segment(path)
+            copy = directory / Path(path).name
             copy.write_bytes(data)
             os.truncate(copy, SEGMENT_BYTES)
         return _number_of(batch.paths[-1]) * SEGMENT_BYTES + len(data)
@@ -176,7 +178,8 @@ class WalFiles:
 
     def _write(self, path: str, name: str, data: bytes) -> None:
         with self._open(path) as directory:
-            parent, owner = directory.descriptor, os.fstat(directory.descriptor)
+            parent = directory.descriptor
+            owner = os.fstat(directory.descriptor)
             with suppress(FileNotFoundError):
                 os.unlink(".new", dir_fd=parent)
             with os.fdopen(os.open(".new", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600, dir_fd=parent), "wb") as file:

@@ -161,7 +161,8 @@ def refuse_repeated_options(root: click.Command, args: Sequence[str]) -> None:
         if not (args and isinstance(command, click.Group)):
             break
         path.append(args[0])
-        command, args = command.get_command(context, args[0]), args[1:]
+        command = command.get_command(context, args[0])
+        args = args[1:]
     copies_kubectl = any(" ".join(path[:length]) in _KUBECTL_COMMANDS for length in (1, 2))
     for flag in repeated:
         if flag in _UNLIKE_KUBECTL or not (copies_kubectl or flag in _OVERRIDABLE):

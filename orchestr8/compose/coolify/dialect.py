@@ -21,7 +21,8 @@ from orchestr8.compose.variables import interpolate
 MARKER = re.compile(r"@@(SERVICE_\w+)@@")
 REFERENCE = re.compile(r"\$\{?(\w+)", re.ASCII)
 SITE = re.compile(r"SERVICE_(URL|FQDN)_(\w+?)(?:_([0-9]{1,5}))?", re.ASCII)
-_HEADER, _HEADER_PORT = re.compile(r"(?m)^# slogan:"), re.compile(r"(?m)^# port: *([0-9]{1,5})")
+_HEADER = re.compile(r"(?m)^# slogan:")
+_HEADER_PORT = re.compile(r"(?m)^# port: *([0-9]{1,5})")
 _TELLTALE = re.compile(r"(?<!\$)\$\{?(SERVICE_PASSWORD_\w++)(?!:?[-+?])|^(SERVICE_(?:URL|FQDN)_\w+_[0-9]+)$")
 _DEFAULT = re.compile(r"(?<!\$)\$\{(\w+):?([-?])((?:[^{}]|\{[^{}]*\})++)\}")
 _CHECKED_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([0-9]{1,5})")
@@ -103,7 +104,8 @@ def _services(document: Object) -> list[tuple[str, Object]]:
 
 
 def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[str, str]) -> list[TemplateSite]:
-    main_port, found = int(header[1]) if (header := _HEADER_PORT.search(text)) else 0, []
+    main_port = int(header[1]) if (header := _HEADER_PORT.search(text)) else 0
+    found = []
     unclaimed = 0 if any(each.endswith(f"_{main_port}") for each in re.findall(r"SERVICE_\w+", text)) else main_port
     hosts = {match[2]: _read_host(name, value) for name, value in given.items() if (match := SITE.fullmatch(name))}
     for name, service in services:

@@ -19,7 +19,9 @@ GENERATED = re.compile(
     r"SERVICE_(PASSWORD(?:WITHSYMBOLS)?|(?:LOWERCASE)?USER|(?:REAL)?BASE64|HEX|SUPABASEANON|SUPABASESERVICE)"
     r"(?:_(32|64|128))?_\w+"
 )
-GENERATED_FOR, VALUE_KEY, SIGNING_KEY = "compose.orchestr8.io/generated-for", "value", "SERVICE_PASSWORD_JWT"
+GENERATED_FOR = "compose.orchestr8.io/generated-for"
+VALUE_KEY = "value"
+SIGNING_KEY = "SERVICE_PASSWORD_JWT"
 USED_VALUES = "compose.orchestr8.io/generated-values"  # on a claim: the variables on which its data may depend
 _SUPABASE_ROLES = {"SUPABASEANON": "anon", "SUPABASESERVICE": "service_role"}
 _YEAR_2100 = 4_102_444_800

@@ -38,7 +38,8 @@ def with_hosts(project: Project, hosts: dict[TemplateSite, str]) -> Project:
 def with_secrets_in_variables(project: Project, service: Service, notes: Notes) -> Service:
     """Nodes expand no Secret in a probe, so a variable holds its command. Scripts get the secrets that they name."""
     assert project.template is not None
-    environment, check = dict(service["environment"]), service.get("healthcheck", {})
+    environment = dict(service["environment"])
+    check = service.get("healthcheck", {})
     kind, *words = check.get("test") or [""]
     if any(map(MARKER.search, words)):
         environment[_CHECK] = shlex.join(words) if kind == "CMD" else words[0]

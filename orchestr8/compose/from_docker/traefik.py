@@ -91,7 +91,8 @@ def find_routes(project: Project, setup: TraefikSetup, notes: Notes) -> list[Tra
     _check_spelling([written[name] for name in selected], notes)
     defined = {key: value for each in (*exposed.values(), *selected.values()) for key, value in each.items()}
     reader = RouterReader(setup.settings, setup.middlewares | defined)
-    routers, unselected = [*reader.redirections(notes), *reader.other_routers(setup.routers)], list[Router]()
+    routers = [*reader.redirections(notes), *reader.other_routers(setup.routers)]
+    unselected = list[Router]()
     for name, service in {**project.all_services, **project.services}.items():
         if name in selected:
             own_notes = notes.below(f"services.{name}.labels")

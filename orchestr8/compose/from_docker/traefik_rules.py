@@ -13,7 +13,9 @@ _TOKEN = re.compile(r'`[^`]*+`|"(?:[^"\\]|\\.)*+"?|\w++|&&|\|\||\S', re.DOTALL)
 _EARLY_LINE_END = re.compile(r"\)[ \t]*+\n\s*+\S")  # in Go's syntax, this ends the expression
 _PATH = re.compile(r"/(?:[\w.~-]++/)*+[\w.~-]*+", re.ASCII)
 _ANY_HOST = re.compile(r"\^?(?:\.[+*]|\{\w+:\.[+*]\})\$?")
-_DEPTH_MAX, _ALTERNATIVES_MAX, _CONDITIONS_MAX = 20, 500, 100
+_DEPTH_MAX = 20
+_ALTERNATIVES_MAX = 500
+_CONDITIONS_MAX = 100
 
 
 class _Call(NamedTuple):

@@ -52,7 +52,8 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     if request.project is not None:
         for name, host in plan.other_sites:
             await ReleaseSites(session, name).check(HostChange(host))
-        inputs, sites = planner.inputs, ReleaseSites(session, planner.inputs.ingress)
+        inputs = planner.inputs
+        sites = ReleaseSites(session, planner.inputs.ingress)
         await sites.open(session, plan.hosts)
     if checked.restored and any(GENERATED_FOR in each["metadata"].get("labels", ()) for each in plan.files):
         raise Conflict(

@@ -40,7 +40,10 @@ from orchestr8.store.view import View
 from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.retries import Backoff
 
-_TICK_SECONDS, _LOOKUP_SECONDS, _PUBLIC_SECONDS_MIN, _RETRY_SECONDS = 30, 100, 60, 6 * 3_600
+_TICK_SECONDS = 30
+_LOOKUP_SECONDS = 100
+_PUBLIC_SECONDS_MIN = 60
+_RETRY_SECONDS = 6 * 3_600
 _AFTER_ERRORS = Backoff(60.0, 3_600.0)
 
 
@@ -63,7 +66,8 @@ def is_from_registry(view: View, container: Container) -> bool:
 
 def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
     for workload in (each for each in (*seen.workloads, *seen.databases) if each.kind != "Job"):
-        document, pods = codec.to_builtins(workload), list(filter(is_active, pods_of(seen.view, workload)))
+        document = codec.to_builtins(workload)
+        pods = list(filter(is_active, pods_of(seen.view, workload)))
         revisions = [each for each in seen.view.owned_by(workload.metadata) if isinstance(each, ReplicaSet)]
         names = [each.image for revision in revisions for each in revision.spec.template.spec.containers]
         names += (each.image_id for pod in pods for each in pod.status.container_statuses)
@@ -89,8 +93,11 @@ class ImageFollower:
     """The job for one application. It writes only when a registry's answer changes, so a new leader polls at once."""
 
     def __init__(self, deps: ApiDeps, app: Application) -> None:
-        self._deps, self._meta, self._options = deps, app.obj.metadata, app.spec.updates
-        self._every_seconds, self._retry_at = app.spec.updates.every_seconds or 0, 0.0
+        self._deps = deps
+        self._meta = app.obj.metadata
+        self._options = app.spec.updates
+        self._every_seconds = app.spec.updates.every_seconds or 0
+        self._retry_at = 0.0
         self._answers: dict[str, tuple[float, int, TagAnswer]] = {}  # with their expiry and the failures in a row
 
     async def run(self, _: StartedJob) -> None:
@@ -105,7 +112,8 @@ class ImageFollower:
         users = _followed_tags(seen)
         tags = {name: each[0] for name, each in users.items()}
         known = {each.name: each for each in app.status.images}
-        last, self._retry_at = seen.releases[-1] if seen.releases else None, 0.0
+        last = seen.releases[-1] if seen.releases else None
+        self._retry_at = 0.0
         if last and last.status.error and last.status.error.reason == REHEARSAL_IMPOSSIBLE:  # no fault of the digests
             self._retry_at = past_time(last.status.updated_at, deps.clock.now()).timestamp() + _RETRY_SECONDS
             for name, image in reveal(seen.view, last.spec.parameters["request"], ReleaseRequest).images.items():
@@ -157,7 +165,8 @@ class ImageFollower:
         return replace(newest, is_monitored="monitor" in modes)
 
     async def _look_up(self, name: str, pod: Pod) -> TagAnswer:
-        node, lookup = pod.spec.node_name or "", TagLookup(pod.metadata.uid, name)
+        node = pod.spec.node_name or ""
+        lookup = TagLookup(pod.metadata.uid, name)
         try:
             with trio.fail_after(_LOOKUP_SECONDS):
                 async with IMAGES_RESOLVE.open_on(self._deps.sessions, node, lookup) as stream:
@@ -166,7 +175,9 @@ class ImageFollower:
             return TagAnswer(name=name, error=f"node {node} does not respond, or needs an upgrade")
 
     def _is_due(self, image: FollowedImage) -> bool:
-        view, clock, min_age = self._deps.store.view(), self._deps.clock, self._options.min_age_seconds
+        view = self._deps.store.view()
+        clock = self._deps.clock
+        min_age = self._options.min_age_seconds
         if image.since is None or image.error or image.is_monitored or unfinished_requests(view, self._meta.namespace):
             return False
         is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None

@@ -40,7 +40,9 @@ def watch_step(session: ReleaseSession, state: ReleaseState) -> TransactionStep 
     """Return the step that starts the watch of a successful release."""
     if state.error_share is None:
         return None
-    deps, view, release = session.deps, session.view, session.run.operation.spec
+    deps = session.deps
+    view = session.view
+    release = session.run.operation.spec
     spec = OperationSpec(WATCH, release.target, release.parameters)
     watch = new_operation(deps, view, session.identity, session.namespace, spec)
     text = conceal(view, (state, _templates_digest(session, state)), deps.names.uid(), compress=True)
@@ -72,7 +74,8 @@ async def _wait_for_verdict(session: ReleaseSession, state: ReleaseState, templa
         now = session.deps.clock.now()
         began = past_time(session.run.operation.obj.metadata.creation_timestamp, now).timestamp()
         minutes = max(1, min(int(now.timestamp() // 60 - began // 60) + 1, _RECENT_MINUTES))
-        counts, seen = add_rows(await _read_minutes(session, state, minutes)), _observe(session)
+        counts = add_rows(await _read_minutes(session, state, minutes))
+        seen = _observe(session)
         figures = f"{counts[ERRORS]} of the last {counts[REQUESTS]} requests failed, and {earlier:.0%} before it"
         databases = (each for each in seen.databases if (each.kind, each.metadata.name) not in state.restarted)
         is_blamed = has_risen(counts, earlier) and all(each.status.available_replicas for each in databases)

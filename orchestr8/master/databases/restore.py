@@ -63,7 +63,8 @@ async def plan_restore(
 
 
 async def perform_database_restore(run: OperationRun) -> None:
-    session, request = UpgradeSession(run), run.parameters(DatabaseRestoreRequest)
+    session = UpgradeSession(run)
+    request = run.parameters(DatabaseRestoreRequest)
     state = run.state(_State) if run.is_committed else await _check(session, request)
     new = state.old._replace(claim=request.claim, image=request.image)
     if not state.is_filled:
@@ -83,7 +84,9 @@ async def perform_database_restore(run: OperationRun) -> None:
 
 
 async def undo_database_restore(run: OperationRun) -> str:
-    session, state, name = UpgradeSession(run), run.state(_State), run.parameters(DatabaseRestoreRequest).claim
+    session = UpgradeSession(run)
+    state = run.state(_State)
+    name = run.parameters(DatabaseRestoreRequest).claim
     view = run.deps.store.view()
     old, new = (view.get(PersistentVolumeClaim, session.namespace, each) for each in (state.old.claim, name))
     if not state.is_filled:
@@ -97,7 +100,8 @@ async def undo_database_restore(run: OperationRun) -> str:
 
 
 async def _check(session: UpgradeSession, request: DatabaseRestoreRequest) -> _State:
-    run, target = session.run, session.target("Deployment", session.name)
+    run = session.run
+    target = session.target("Deployment", session.name)
     deployment = await session.client.request("PATCH", target, {}, MERGE_PATCH, dryRun="All")
     if (old := Database.of(deployment)) is None or request.claim not in database_claims(old)[1:]:
         raise Conflict(f"database {session.name} has just changed: try again")

@@ -26,7 +26,9 @@ from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessInput, Pr
 from orchestr8.util.names import is_generated_for
 
 _WRITE_ATTEMPTS = 10
-_EXEC_SECONDS, _OUTPUT_BYTES, _ERROR_CHARS = 300.0, 16 << 20, 300
+_EXEC_SECONDS = 300.0
+_OUTPUT_BYTES = 16 << 20
+_ERROR_CHARS = 300
 _CHUNK_BYTES = 32 << 10
 
 

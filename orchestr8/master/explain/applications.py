@@ -185,7 +185,8 @@ def _describe_databases(view: View, namespace: str, pods: Iterable[Pod]) -> Iter
     sources = (each.value_from for pod in pods for container in pod.spec.containers for each in container.env)
     keys = (each.secret_key_ref for each in sources if each is not None)
     for name in sorted({each.name or "" for each in keys if each and each.key == DATABASE_URL and not each.optional}):
-        secret, server = view.stored("Secret", namespace, name), view.get(Deployment, namespace, name)
+        secret = view.stored("Secret", namespace, name)
+        server = view.get(Deployment, namespace, name)
         if secret is not None and DATABASE_LABEL not in secret.obj.metadata.labels:
             continue
         if server is None:

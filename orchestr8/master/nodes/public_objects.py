@@ -53,8 +53,11 @@ class PublicObjects:
 
     def seal(self, view: View) -> PublicBatch:
         """Return the unsealed changes. Every feed must get the batch."""
-        keys, packs = frozenset(self._unsealed), _pack_objects(view, sorted(self._unsealed))
-        self._unsealed, self.unsealed_since, self.has_dependencies = set(), None, False
+        keys = frozenset(self._unsealed)
+        packs = _pack_objects(view, sorted(self._unsealed))
+        self._unsealed = set()
+        self.unsealed_since = None
+        self.has_dependencies = False
         batch = PublicBatch(keys, packs, sum(map(len, packs)))
         self._bytes_since_snapshot += batch.size
         if self._bytes_since_snapshot > self.backlog_bytes // 4:
@@ -67,7 +70,8 @@ class PublicObjects:
         """Return the packs of all objects. Every change up to ``view`` must have been sealed."""
         if self._full_state is None:
             keys = (stored.key for kind in PUBLIC_KINDS for stored in view.stored_list(kind))
-            self._full_state, self._bytes_since_snapshot = _pack_objects(view, keys), 0
+            self._full_state = _pack_objects(view, keys)
+            self._bytes_since_snapshot = 0
             self.backlog_bytes = max(_BACKLOG_BYTES_MIN, sum(map(len, self._full_state)))
         return list(self._full_state)
 

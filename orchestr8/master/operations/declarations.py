@@ -75,7 +75,8 @@ def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
 
 def declare_rewind(view: View, operation: Operation) -> Iterator[Use]:
     """Only the history records what belonged to the application, so a rewind takes its whole namespace."""
-    scope, state = _Scope(view, operation), operation.status.state or {}
+    scope = _Scope(view, operation)
+    state = operation.status.state or {}
     yield from scope.replaced_claims(scope.claim_names())
     yield from scope.workloads(scope.all_workloads, CHANGES)
     yield from (Use(kind, name, CHANGES, ("spec", "start", "delete")) for kind, _, name in state.get("workloads", ()))

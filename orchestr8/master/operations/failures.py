@@ -25,13 +25,15 @@ def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
     found = (each for each in operations_in(view) if each.spec.type in (RELEASE, WATCH, ROLLBACK))
     ordered = sorted(found, key=lambda each: each.status.arrival)
     for (namespace, name), each in {(e.namespace, e.spec.target.partition("/")[2]): e for e in ordered}.items():
-        status, hurts = each.status, affected_object("application", namespace, name)
+        status = each.status
+        hurts = affected_object("application", namespace, name)
         remedy = operation_command("follow", each.name, namespace)
         if status.phase == FAILED and each.spec.type == WATCH and status.result:
             remedy = (status.error and status.error.hint) or remedy
             reason, cause = "ErrorsAfterRelease", status.message
         elif status.phase == FAILED and status.change_cause.startswith(UPDATE_CAUSE):
-            reason, cause = "UpdateFailed", f"the {status.change_cause} failed: {status.message}"
+            reason = "UpdateFailed"
+            cause = f"the {status.change_cause} failed: {status.message}"
         elif each.is_finished and status.error and status.error.reason in (REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE):
             reason, cause = "RehearsalFailed", status.message
         else:

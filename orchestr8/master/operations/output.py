@@ -44,7 +44,8 @@ def revealed_output(view: View, operation: Operation, reader: Identity, first: i
     for line in (each for each in operation.status.output if each.number >= first):
         kind, text = line.kind, line.text
         if kind == RESTRICTED:
-            kind, text = NOTE, "(this line needs permission to read the namespace's logs)"
+            kind = NOTE
+            text = "(this line needs permission to read the namespace's logs)"
             with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):  # the key may have changed
                 namespace, *content = reveal(view, line.text, tuple[str, str, str])
                 if namespace == operation.namespace and is_allowed(reader, permission, view):

@@ -26,7 +26,8 @@ def pause_step(api: RequesterApi, name: str, view: View) -> TransactionStep | No
 
 def find_branch(api: RequesterApi, revisions: Ledger, name: str, at: dt.datetime) -> Source | None:
     """Return the application's source in its paused form, also if it was deleted since ``at`` and may return."""
-    key, namespace = record.key_of(api.namespace, name), api.view.stored("Namespace", "", api.namespace)
+    key = record.key_of(api.namespace, name)
+    namespace = api.view.stored("Namespace", "", api.namespace)
     source = record.read(api.view, key)
     entry = next((each for each in revisions.of(key) if each.reason == DELETED and each.time > at), None)
     if source is None and entry and namespace and (deleted := deleted_source(entry, namespace.obj.metadata.uid)):

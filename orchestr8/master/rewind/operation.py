@@ -48,7 +48,10 @@ from orchestr8.store.command import Key
 from orchestr8.store.view import View
 from orchestr8.util.names import is_generated_for
 
-_POLL_SECONDS, _LIST_SECONDS, _CREATE_SECONDS, _STOP_SECONDS = 0.1, 5.0, 10.0, 180.0
+_POLL_SECONDS = 0.1
+_LIST_SECONDS = 5.0
+_CREATE_SECONDS = 10.0
+_STOP_SECONDS = 180.0
 
 
 class _State(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,7 +83,9 @@ class _Rewind:
         return self._run.state(_State)
 
     async def check_and_commit(self) -> None:
-        run, api, parameters = self._run, self._api, self._run.parameters(RewindParameters)
+        run = self._run
+        api = self._api
+        parameters = self._run.parameters(RewindParameters)
         plan = await plan_rewind(api, self._name, parameters)
         if parameters.token not in ("", plan.token):
             raise Conflict("the snapshots or backups have changed, so nothing was rewound: run the command again")
@@ -125,7 +130,8 @@ class _Rewind:
             return
         if state.point and state.to != state.point:
             await self._wait_for_restores()
-            at, claims = RewindParameters(state.point).at, (each.claim for each in state.data[: state.done + 1])
+            at = RewindParameters(state.point).at
+            claims = (each.claim for each in state.data[: state.done + 1])
             versions = [await ClaimVersions(self._api, each).read() for each in claims if each in state.had_data]
             data = [found for each in versions if (found := each.choose_for_undo(state.point, at))]
             await self._save(self._unlock_step, to=state.point, data=data, done=0)
@@ -160,14 +166,17 @@ class _Rewind:
             await trio.sleep(_POLL_SECONDS)
 
     async def _take_restore_point(self) -> None:
-        state, view, now = self._state, self._api.view, self._run.deps.clock.now()
+        state = self._state
+        view = self._api.view
+        now = self._run.deps.clock.now()
         self._run.progress.step("taking a restore point")
         # With this note, `rollback --with-data` knows that the data no longer descends from the earlier points.
         main = next(filter(None, (view.get(Deployment, *key[1:]) for key in self._start_order()[1])), None)
         bound = [found for each in state.claims if (found := snapshot_volume(self._api, each))]
         held, _ = await list_snapshots(self._run.deps, bound, _LIST_SECONDS)
         note = notes.build_note(view, main, now, held.values()) if main else {"time": now.isoformat()}
-        point, targets = now.strftime(POINT_FORMAT), {each.claim: each.snapshot for each in state.data}
+        point = now.strftime(POINT_FORMAT)
+        targets = {each.claim: each.snapshot for each in state.data}
         for claim in state.claims:
             await self._snapshot(claim, point, note | {"restores": targets.get(claim) or state.to})
         await self._save(point=point, had_data=list(self._volumes(state.data)))
@@ -206,7 +215,9 @@ class _Rewind:
             await trio.sleep(_POLL_SECONDS)
 
     async def _roll_back(self, data: EarlierClaimData) -> None:
-        deps, state, mark = self._run.deps, self._state, lock_steps.mark_of("rewind", self._run.operation)
+        deps = self._run.deps
+        state = self._state
+        mark = lock_steps.mark_of("rewind", self._run.operation)
         if (bound := snapshot_volume(self._api, data.claim)) is None:
             raise Conflict(f"claim {data.claim} has lost its volume")
         await propose_steps(deps, lambda view: lock_steps.hold_step(view, [bound.volume], mark, deps.clock.now()))
@@ -235,7 +246,8 @@ class _Rewind:
 
     async def _expected_to_serve(self) -> ServedBefore:
         """The final check must also cover what was down or deleted, because that is what the rewind is to repair."""
-        before, keys = self._run.operation.status.served or ServedBefore(), self._state.keys
+        before = self._run.operation.status.served or ServedBefore()
+        keys = self._state.keys
         workloads = {f"deployment {self._namespace}/{key.name}" for key in self._scaled_up(keys)}
         ingresses = [await self._api.find(key.kind, key.name) for key in keys if key.kind == "Ingress"]
         hosts = {host for each in ingresses if each for host in ingress_hosts(each) if "*" not in host}

@@ -95,8 +95,11 @@ async def read_revisions(api: RequesterApi) -> Ledger:
 async def read_version(api: RequesterApi, at: dt.datetime) -> NamespaceVersion:
     """Return the objects at a time. Each one is as its first later change found it."""
     await api.deps.store.read_barrier()
-    version, revisions, millis = NamespaceVersion(api), await read_revisions(api), int(at.timestamp() * 1000)
-    reader, turn = Reader(api.may, api.view, revisions, None), TimeSlice(api.deps.clock.processor_seconds)
+    version = NamespaceVersion(api)
+    revisions = await read_revisions(api)
+    millis = int(at.timestamp() * 1000)
+    reader = Reader(api.may, api.view, revisions, None)
+    turn = TimeSlice(api.deps.clock.processor_seconds)
     for entry in revisions.in_namespace(api.namespace):
         await turn.pause_if_due()
         if (key := entry.key).kind not in MEMBER_KINDS or entry.unix_millis < millis:

@@ -124,8 +124,10 @@ async def plan_rewind(api: RequesterApi, name: str, parameters: RewindParameters
         raise BadRequest(f"{at:%Y-%m-%d %H:%M:%S %z} is not within the last seven days: choose another time")
     if revisions.is_full and at < revisions.complete_since:
         api.warn("the history has overflowed since then, so changes may be missing from this list")
-    then, now = await read_version(api, at), NamespaceVersion(api)
-    keys, present = then.member_keys(name), now.member_keys(name)
+    then = await read_version(api, at)
+    now = NamespaceVersion(api)
+    keys = then.member_keys(name)
+    present = now.member_keys(name)
     if parameters.is_undo:  # the rewind may have reached a database that the application was not using
         keys |= {key for key in present if key.kind == CLAIM or then.find(key)}
     if not any(key.kind in WORKLOAD_KINDS for key in (keys | present if parameters.is_undo else keys)):
@@ -180,7 +182,8 @@ def _leave(plan: RewindPlan, data: UnprotectedData, *, must_ask: bool) -> None:
 async def _add_data(
     api: RequesterApi, plan: RewindPlan, claim: str, parameters: RewindParameters, unprotected: UnprotectedData | None
 ) -> None:
-    versions, at = await ClaimVersions(api, claim).read(), parameters.at
+    versions = await ClaimVersions(api, claim).read()
+    at = parameters.at
     earlier = plan.wanted[Key(CLAIM, api.namespace, claim)]
     had_data = bool(earlier and earlier["spec"].get("volumeName"))
     if parameters.is_undo:

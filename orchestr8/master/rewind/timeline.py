@@ -37,8 +37,10 @@ class RewindTarget(msgspec.Struct, frozen=True):
 
 async def read_timeline(api: RequesterApi, name: str) -> list[RewindTarget]:
     """Return what the user may see, newest first."""
-    revisions, turn = await read_revisions(api), TimeSlice(api.deps.clock.processor_seconds)
-    reader, latest = Reader(api.may, api.view, revisions, None), NamespaceVersion(api)
+    revisions = await read_revisions(api)
+    turn = TimeSlice(api.deps.clock.processor_seconds)
+    reader = Reader(api.may, api.view, revisions, None)
+    latest = NamespaceVersion(api)
     for entry in revisions.in_namespace(api.namespace):
         await turn.pause_if_due()
         if entry.key.kind in MEMBER_KINDS and entry.before and reader.sees(entry):
@@ -62,7 +64,8 @@ async def read_timeline(api: RequesterApi, name: str) -> list[RewindTarget]:
 
 def _change_rows(entry: HistoryEntry) -> Iterator[RewindTarget]:
     before, after = (resumed(msgspec.json.decode(each)) if each else None for each in (entry.before, entry.after))
-    kind, text = "change", diff.summary(before, after) if before and after else entry.reason.lower()
+    kind = "change"
+    text = diff.summary(before, after) if before and after else entry.reason.lower()
     if after and entry.key.kind == "Deployment":
         specs = (each["spec"]["template"]["spec"]["containers"] if each else () for each in (before, after))
         old, new = (", ".join(with_short_digest(each.get("image", "")) for each in containers) for containers in specs)

@@ -180,7 +180,8 @@ class _CopyRewrite:
 
     def _select(self, context: ContextFiles, source: str) -> Iterator[tuple[str, str]]:
         """Yield the path below the destination and the name in the context of each selected entry."""
-        excluded, included = IgnoreRules("\n".join(self._excludes)), None
+        excluded = IgnoreRules("\n".join(self._excludes))
+        included = None
         if self._keeps_parents:
             if "*" not in source:
                 context.find(normalize_source(source))

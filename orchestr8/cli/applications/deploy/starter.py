@@ -53,7 +53,9 @@ def ensure_dockerfile(directory: Path, *, is_confirmed: bool, dry_run: bool) -> 
 
 def with_procfile(request: ReleaseRequest, directory: Path, running: Iterable[WorkerSpec]) -> ReleaseRequest:
     """Add the release command and the new workers."""
-    procfile, dockerfile, app = directory / "Procfile", directory / "Dockerfile", request.application
+    procfile = directory / "Procfile"
+    dockerfile = directory / "Dockerfile"
+    app = request.application
     if not (procfile.is_file() and dockerfile.is_file() and PROCFILE_LABEL in read_text(dockerfile).splitlines()):
         return request
     return procfile_options(read_text(procfile), partial(object_name, app.name), running).add_to(request)

@@ -58,7 +58,8 @@ def check_other_services(cluster: Cluster, app: LiveApplication, main: ResourceR
     """Raise Conflict if a rollback with data, which changes only the main service, would leave others behind."""
     own, behind = f"{main.resource.singular}/{main.name}", {*data_plan["newerImages"]} & {*app.status.workloads}
     undo = f"orchestr8 rollout undo {app.argument}"
-    restore, where = f"{undo} --to-point {data_plan['point']}", f"-n {app.namespace}"
+    restore = f"{undo} --to-point {data_plan['point']}"
+    where = f"-n {app.namespace}"
     advice = f"Roll back each of them with `orchestr8 rollback deploy/SERVICE {where}`, and then run `{restore}`"
     with contextlib.suppress(NotFound, Conflict):
         plan = _fetch_plan(cluster, app)

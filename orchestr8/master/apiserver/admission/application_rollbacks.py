@@ -63,7 +63,8 @@ def check_suits_data(old: Any, new: Any, identity: Identity, view: View) -> None
         each for each in sets if each.metadata.annotations.get(BROKEN_BY_MIGRATION) == str(revision_number(each))
     ):
         if (wanted := current_replica_set(new, sets)) and revision_number(wanted) <= revision_number(broken):
-            name, where = old.metadata.labels.get(PROJECT_LABEL, old.metadata.name), f"-n {old.metadata.namespace}"
+            name = old.metadata.labels.get(PROJECT_LABEL, old.metadata.name)
+            where = f"-n {old.metadata.namespace}"
             raise Conflict(
                 f"a rehearsal has shown that revision {revision_number(broken)} fails on the migrated data. To go "
                 f"back with the data, choose a time from `orchestr8 rollback app/{name} {where}`. To go back without "

@@ -35,7 +35,11 @@ def with_requester(obj: Any, identity: Identity) -> Any:
     if not isinstance(obj, CertificateSigningRequest):
         return obj
     spec = msgspec.structs.replace(
-        obj.spec, username=identity.user, uid=identity.uid or None, groups=identity.groups, extra=dict(identity.extra)
+        obj.spec,
+        username=identity.user,
+        uid=identity.uid or None,
+        groups=identity.groups,
+        extra=dict(identity.extra),
     )
     return msgspec.structs.replace(obj, spec=spec)
 

@@ -16,7 +16,8 @@ async def missing_secrets(
     api: RequesterApi, project: str, given: Mapping[str, str], live: Collection[Document], seed: bytes
 ) -> list[Document]:
     """Raises Conflict."""
-    stored, used = {}, {key for each in live if given for key in referenced_names(each.get("spec"))}
+    stored = {}
+    used = {key for each in live if given for key in referenced_names(each.get("spec"))}
     in_data = {name for each in live for name in annotations_of(each).get(USED_VALUES, "").split(",")}
     for variable, value in given.items():
         name = secret_name(project, variable)

@@ -36,10 +36,12 @@ class ImageUpdatePlanner(Planner):
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         """A Job with a new image may be a migration, so it runs again before the servers change."""
         assert session is not None, "users cannot request an update, so it has no preview"
-        request, members = self.request, ApplicationMembers(self.api.view, self.api.namespace, session.name)
+        request = self.request
+        members = ApplicationMembers(self.api.view, self.api.namespace, session.name)
         main = next((each.metadata.name for each in members.workloads if each.kind == "Deployment"), "")
         stamp = {RELEASED_BY: session.run.operation.name, RELEASED_AT: session.deps.clock.now().isoformat()}
-        workloads, jobs = list[PlannedWorkload](), list[Dependency]()
+        workloads = list[PlannedWorkload]()
+        jobs = list[Dependency]()
         oldest_first = sorted(members.workloads, key=lambda each: (each.kind != "Job", each.metadata.created_seconds))
         for kind, name in ((each.kind, each.metadata.name) for each in (*members.databases, *oldest_first)):
             if (live := await self.api.find(kind, name)) is None:
@@ -62,7 +64,8 @@ class ImageUpdatePlanner(Planner):
         plan = self.inputs.project
         assert plan is not None
         keys = [("Ingress", self.inputs.ingress), *(each.key for each in plan.workloads)]
-        live, workloads = {key: found for key in keys if (found := await self.api.find(*key))}, []
+        live = {key: found for key in keys if (found := await self.api.find(*key))}
+        workloads = []
         for each in plan.workloads:
             document = planned = each.objects[-1]
             if each.key in live and each.key not in plan.applied:

@@ -32,8 +32,10 @@ class CopySession(ReleaseSession):
 
     def __init__(self, production: ReleaseSession) -> None:
         super().__init__(production.run)
-        self._source, self._prefix = production.namespace, f"{production.namespace[:40]}-rehearsal-"
-        self.namespace, self.request = self._prefix + self.deps.names.suffix(), production.request
+        self._source = production.namespace
+        self._prefix = f"{production.namespace[:40]}-rehearsal-"
+        self.namespace = self._prefix + self.deps.names.suffix()
+        self.request = production.request
         self.skip_automatic_snapshots()
 
     async def create(self, images: dict[str, str]) -> None:

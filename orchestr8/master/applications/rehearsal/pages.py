@@ -28,7 +28,10 @@ from orchestr8.outbound.async_http import HttpClientConnection
 from orchestr8.rpc.methods.sites import USAGE_PAGES, PagesParams
 from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
 
-_SAMPLED_MAX, _ASSETS_MAX, _NODES_MAX, _BODY_BYTES = 100, 50, 10, 256 * 1024
+_SAMPLED_MAX = 100
+_ASSETS_MAX = 50
+_NODES_MAX = 10
+_BODY_BYTES = 256 * 1024
 _HEADERS = {"User-Agent": "orchestr8-rehearsal", "Accept": "*/*", "X-Forwarded-Proto": "https", "Connection": "close"}
 
 
@@ -64,7 +67,9 @@ class PageClient:
 
     async def visit(self, pages: Iterable[SitePage], seconds: float, requests: int = 0) -> PageResults:
         """Request the pages and their assets. Repeat those that work for ``seconds``, up to ``requests`` times."""
-        results, queue, assets = PageResults(), deque(dict.fromkeys(pages)), 0
+        results = PageResults()
+        queue = deque(dict.fromkeys(pages))
+        assets = 0
         self._copy.start_timeout()
         while queue:
             status, body = await self._request(page := queue.popleft(), seconds)
@@ -114,7 +119,8 @@ class PageClient:
     def _find_server(self, page: SitePage) -> tuple[str, ForwardParams] | None:
         """Always choose the same pod, so that it gets enough requests to crash."""
         matching = [each for each in self._routes if each.host == page.host and page.path.startswith(each.path)]
-        view, backend = self._copy.view, self._routes[max(matching)] if matching else IngressServiceBackend()
+        view = self._copy.view
+        backend = self._routes[max(matching)] if matching else IngressServiceBackend()
         if (service := view.get(Service, self._copy.namespace, backend.name)) is None or not service.spec.ports:
             return None
         wanted = backend.port or ServiceBackendPort()

@@ -35,11 +35,14 @@ _KEY = Key("Pod", NAMESPACE, "")
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    writes, deadlines, proxies = [], [], _balanced_proxies(view)
+    writes = []
+    deadlines = []
+    proxies = _balanced_proxies(view)
     staying = Counter(_phase(pod) for node, pod in proxies if not is_stopping(node))
     for node, pod in proxies:
         others = set(staying - Counter([] if is_stopping(node) else [_phase(pod)])) - {BalancerPhase.DOWN}
-        phase, since = _next_phase(node, pod, others), pod.metadata.annotations.get(_SINCE, "")
+        phase = _next_phase(node, pod, others)
+        since = pod.metadata.annotations.get(_SINCE, "")
         if phase == _phase(pod) and since.isdecimal() and int(since) <= now.wall.timestamp():
             if phase not in _TIMED:
                 continue

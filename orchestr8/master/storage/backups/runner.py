@@ -127,12 +127,14 @@ class BackupRunner:
                 return
             repository = self._repository()
             policy = read_policy(bound.claim.metadata.annotations)
-            backups, clock = await self._own_backups(repository), self._deps.clock
+            backups = await self._own_backups(repository)
+            clock = self._deps.clock
             keep = plan.retention(policy, backups, clock.now(), clock.skipped())
             keep = msgspec.structs.replace(
                 keep, last=max(keep.last, count_needed_backups(backups, clock.settled_now()))
             )
-            uid, newest = bound.volume.metadata.uid, backups[-1].id if backups else ""
+            uid = bound.volume.metadata.uid
+            newest = backups[-1].id if backups else ""
             request = restic_rpc.PruneRequest(repository=repository, volume_uid=uid, keep=keep, newest=newest)
             for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
                 data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)

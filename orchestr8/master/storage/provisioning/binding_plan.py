@@ -34,7 +34,8 @@ class BindingPlan:
 
         Decisions read the stored quotas, so a namespace gets one charge per plan. Its write triggers the next plan.
         """
-        charges, namespace = QuotaCharges(self.view), new.metadata.namespace
+        charges = QuotaCharges(self.view)
+        namespace = new.metadata.namespace
         if namespace in self._charged_namespaces:
             return False
         if problem := charges.charge(old, new):

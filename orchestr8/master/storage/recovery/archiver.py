@@ -47,14 +47,18 @@ def archive_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
     for volume in view.list(PersistentVolume):
         claim = claim_of(view, volume)
         if claim and claim.metadata.labels.get(ENGINE_LABEL) == POSTGRES and (node := wal_node(view, volume)):
-            archiver, is_on = _Archiver(deps, claim, volume, node), is_archived(view, volume)
+            archiver = _Archiver(deps, claim, volume, node)
+            is_on = is_archived(view, volume)
             perform = archiver.run if is_on else archiver.turn_off
             yield LeaderJob((volume.metadata.uid, node, is_on), perform, claim.metadata.namespace, Backoff(5, 30))
 
 
 class _Archiver:
     def __init__(self, deps: FeatureDeps, claim: PersistentVolumeClaim, volume: PersistentVolume, node: str) -> None:
-        self._deps, self._claim, self._volume, self._node = deps, claim.metadata, volume, node
+        self._deps = deps
+        self._claim = claim.metadata
+        self._volume = volume
+        self._node = node
 
     async def run(self, _job: StartedJob) -> None:
         """A stopping pod waits for its last upload, so the node is then asked often."""
@@ -87,7 +91,8 @@ class _Archiver:
             await self._wait_for_change(pods)
 
     async def _upload(self, is_ready: bool) -> restic_rpc.WalState:
-        started, old = self._deps.clock.now(), self._status().archive or ArchiveStatus()
+        started = self._deps.clock.now()
+        old = self._status().archive or ArchiveStatus()
         try:
             state = await self._call(self._repository())
         except Orchestr8Error as error:
@@ -95,7 +100,8 @@ class _Archiver:
                 since = old.late_since or started - dt.timedelta(seconds=_UPLOAD_SECONDS)
                 await self._update(late_since=since, error=error.message[:_ERROR_CHARS])
             return restic_rpc.WalState()
-        now, until = self._deps.clock.now(), state.behind_since or started
+        now = self._deps.clock.now()
+        until = state.behind_since or started
         changes: dict[str, Any] = {"late_since": old.late_since or until if now - until > _LATE else None, "error": ""}
         if is_ready and state.epoch != old.epoch:
             changes |= {"epoch": state.epoch, "base_due_at": now if state.epoch else None}
@@ -104,7 +110,9 @@ class _Archiver:
 
     async def _review(self) -> None:
         """Store the restorable ranges, and remove expired uploads."""
-        deps, claim, now = self._deps, self._claim, self._deps.clock.now()
+        deps = self._deps
+        claim = self._claim
+        now = self._deps.clock.now()
         is_new = now - (claim.creation_timestamp or now) < KEEP_WAL_FOR
         history = await read_history(
             deps, None, claim.namespace, related_claims(claim.name) if is_new else [claim.name]

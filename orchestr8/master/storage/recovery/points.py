@@ -39,7 +39,10 @@ class ClaimArchive:
     def __init__(
         self, claim: str, backups: Sequence[BackupRecord], uploads: Sequence[WalUpload] = (), head: str = ""
     ) -> None:
-        self.claim, self.backups, self.uploads, self.head = claim, backups, uploads, head
+        self.claim = claim
+        self.backups = backups
+        self.uploads = uploads
+        self.head = head
         self._by_id: dict[str, WalUpload] = {}
         self._oldest_segment: dict[str, int] = {}
         for each in uploads:
@@ -53,7 +56,8 @@ class ClaimArchive:
 
         A rollback cuts a run off, and that run's later backups belong to the abandoned branch.
         """
-        ends, oldest = {each.start: each.end for each in upload.runs}, self._oldest_segment[upload.id] * SEGMENT_BYTES
+        ends = {each.start: each.end for each in upload.runs}
+        oldest = self._oldest_segment[upload.id] * SEGMENT_BYTES
         for backup in self.backups:
             is_reached = (base := backup.base) is not None and oldest < base.position <= upload.position
             if base and is_reached and (base.run == run or backup.at.timestamp() < ends.get(base.run, 0)):

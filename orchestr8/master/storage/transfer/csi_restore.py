@@ -51,5 +51,6 @@ async def refill_csi_volume(
             return await locks.held((volume,), "restore", write, run.operation)
 
     run.progress.step("mounting the volume")
-    result, filled = await with_mount_pod(deps, claim, refill), find_volume()
+    result = await with_mount_pod(deps, claim, refill)
+    filled = find_volume()
     await run.succeed(result, lambda view: lock_steps.put_step(placement.restored_claims(view, filled)))

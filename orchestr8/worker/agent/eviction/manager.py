@@ -131,7 +131,8 @@ class EvictionManager:
             return
         period = settings.eviction_pressure_transition_period
         levels = signal_levels(measured) | await self._allocatable_memory_level(measured)
-        before, was_low = self.conditions, self.low_disk is not None
+        before = self.conditions
+        was_low = self.low_disk is not None
         self.low_disk = find_low_disk(self._thresholds, levels)
         self.smallest_disk_bytes = min(measured.node.total_bytes, measured.images.total_bytes)
         self._pressure = advance(
@@ -163,7 +164,8 @@ class EvictionManager:
 
     async def _reclaim(self, short: Shortage, tasks: Mapping[str, PodTask]) -> bool:
         """Take one step against a shortage, and return whether there was one."""
-        threshold, now = short.threshold, self._context.clock.monotonic_seconds()
+        threshold = short.threshold
+        now = self._context.clock.monotonic_seconds()
         retry_at, retry_below = self._retries.get(threshold.signal, (now, 0))
         if now < retry_at and short.level.available >= retry_below:
             return False

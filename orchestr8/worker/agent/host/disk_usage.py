@@ -8,7 +8,10 @@ from orchestr8.release.versions import DIRECTORY as VERSIONS
 from orchestr8.util.trees import disk_bytes
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY
 
-IMAGES, VOLUMES, TRASH, OWN_FILES = "images and containers", "volumes", "the volume trash", "orchestr8's own files"
+IMAGES = "images and containers"
+VOLUMES = "volumes"
+TRASH = "the volume trash"
+OWN_FILES = "orchestr8's own files"
 
 
 def measure_holders(disk: Path, state: Path, volumes: Path, image_dir: str) -> tuple[str, dict[str, int]]:

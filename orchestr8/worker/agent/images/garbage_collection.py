@@ -89,7 +89,8 @@ class ImageGarbageCollector:
             if all(removed):
                 removed_bytes += victim.size_bytes
                 get_logger().info("removed an image", names=victim.names, size_bytes=victim.size_bytes, why=victim.why)
-        listed_before, self._listed = self._listed, {name for image in images for name in image.names}
+        listed_before = self._listed
+        self._listed = {name for image in images for name in image.names}
         if unused or listed_before - self._listed:  # another program may have removed images
             self._images.forget_all()
         if missing_bytes and not needed_bytes:

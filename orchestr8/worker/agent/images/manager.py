@@ -281,7 +281,8 @@ class ImageManager:
 
     async def _pull_once(self, pull_name: str, login: PullCredentials | None, on_progress: OnPullProgress) -> Image:
         timeout = self._assignments().settings().spec.images.pull_progress_deadline_seconds
-        last, unpack_timeout = PullProgress(), max(timeout, limits.IMAGE_UNPACK_SECONDS)
+        last = PullProgress()
+        unpack_timeout = max(timeout, limits.IMAGE_UNPACK_SECONDS)
 
         def extend_deadline(progress: PullProgress) -> None:
             nonlocal last

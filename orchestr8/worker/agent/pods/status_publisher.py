@@ -49,7 +49,8 @@ class PodStatusPublisher:
 
     def publish(self, pod: Pod, observed: ObservedPod, now_seconds: float, *, is_abandoned: bool) -> None:
         """Compute the new status, and report it unless the pod is abandoned."""
-        node_ips, now = self._node.node_ips(), self._context.clock.now()
+        node_ips = self._node.node_ips()
+        now = self._context.clock.now()
         status = pod_status(self.with_own_status(pod), observed, node_ips=node_ips, now=now, now_seconds=now_seconds)
         before, self.status = self.status, status
         if self._admitted_at is not None and before.phase != status.phase == "Running":

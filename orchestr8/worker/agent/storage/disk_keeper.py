@@ -69,7 +69,8 @@ class DiskKeeper:
 
     async def _snapshot_if_due(self, volume: PersistentVolume) -> None:
         """A change of the object makes a snapshot due at once, because a restore may have replaced the data."""
-        name, version = volume.metadata.name, volume.metadata.resource_version or ""
+        name = volume.metadata.name
+        version = volume.metadata.resource_version or ""
         last_version, due = self._next_snapshots.get(name, ("", 0.0))
         if version == last_version and trio.current_time() < due:
             return

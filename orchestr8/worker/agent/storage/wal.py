@@ -85,7 +85,9 @@ class WalUploader:
             with (directory / Path(batch.paths[0]).name).open("rb") as file:
                 return hashlib.sha256(file.read(upload.position - upload.first * SEGMENT_BYTES)).digest()
 
-        directory, stored, now = restic.private_directory / "wal", batch.position, dt.datetime.now(dt.UTC)
+        directory = restic.private_directory / "wal"
+        stored = batch.position
+        now = dt.datetime.now(dt.UTC)
         await trio.Path(directory).mkdir()
         position = await trio.to_thread.run_sync(files.copy_batch, batch, directory)
         upload = WalUpload(at=now, parent=stored.parent, first=stored.next, position=position, runs=batch.runs)
@@ -120,6 +122,7 @@ async def read_base(snapshot: Path) -> WalBase | None:
 
 
 def _extends(new: WalUpload, old: WalUpload) -> bool:
-    (*earlier, run), (*old_earlier, old_run) = new.runs, old.runs
+    *earlier, run = new.runs
+    *old_earlier, old_run = old.runs
     is_same_run = (earlier, run.start) == (old_earlier, old_run.start) and not old_run.has_stopped
     return is_same_run and run.end >= old_run.end and (new.parent, new.first) == (old.parent, old.first)

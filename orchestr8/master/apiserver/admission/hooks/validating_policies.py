@@ -67,7 +67,12 @@ async def check_validating_policies(deps: ApiDeps, view: View, review: Admission
         }
         if audit_fields:
             get_logger().info(
-                "policy", policy=policy, binding=binding, user=review.identity.user, object=review.name, **audit_fields
+                "policy",
+                policy=policy,
+                binding=binding,
+                user=review.identity.user,
+                object=review.name,
+                **audit_fields,
             )
     if denial is not None:
         raise denial

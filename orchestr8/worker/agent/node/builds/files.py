@@ -100,7 +100,9 @@ class BuildFiles:
 
         The caches of the namespaces in ``building`` are neither touched nor counted.
         """
-        idle, freed, keep_bytes = [], 0, fit_to_disk(keep_bytes, limits.BUILD_CACHE_PERCENT, self._caches)
+        idle = []
+        freed = 0
+        keep_bytes = fit_to_disk(keep_bytes, limits.BUILD_CACHE_PERCENT, self._caches)
         for cache in [each for each in self._caches.glob("*") if _namespace_of(each) not in building]:
             if cache.suffix == _DELETED:
                 remove_tree(cache)

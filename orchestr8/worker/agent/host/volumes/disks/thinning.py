@@ -15,7 +15,8 @@ def choose_surplus(times: Sequence[float], limit: int) -> set[int]:
     """
 
     def relative_gap(position: int) -> float:
-        before, after = times[kept[position - 1]], times[kept[position + 1]]
+        before = times[kept[position - 1]]
+        after = times[kept[position + 1]]
         return abs(after - before) / (abs(times[-1] - after) + PERIODIC_SNAPSHOT_SECONDS)
 
     kept = list(range(len(times)))
