@@ -209,7 +209,8 @@ def _load_pair(context: ssl.SSLContext, certificate_pem: bytes, key_pem: bytes) 
 
         from cryptography.hazmat.primitives import serialization
 
-        key, password = serialization.load_pem_private_key(key_pem, None), os.urandom(32).hex().encode()
+        key = serialization.load_pem_private_key(key_pem, None)
+        password = os.urandom(32).hex().encode()
         encryption = serialization.BestAvailableEncryption(password)
         encrypted = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
         # One file may hold both the certificate and the key.

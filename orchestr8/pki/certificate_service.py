@@ -137,7 +137,8 @@ class CertificateService:
         response = JoinResponse(certificate_pem, own.bundle_pem, tuple(members.values()))
         if request.role == "master":
             response.ca_key_pem, response.members = issuer.key_pem, dict(members)
-            response.recovery_key, response.network = self._recovery_key(), self._network
+            response.recovery_key = self._recovery_key()
+            response.network = self._network
         return response
 
     async def renew(self, peer: RpcPeer, request: RenewRequest) -> SignedCertificate:

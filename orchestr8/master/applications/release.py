@@ -82,7 +82,8 @@ class _Release:
             await self._save(previous=[], created=[])  # an undo would discard the other client's change
             raise
         await self._clean_up()
-        state, watch = self._state, watch_step(self._session, self._state)
+        state = self._state
+        watch = watch_step(self._session, self._state)
         await self._run.succeed(
             ReleaseResult(
                 image=state.image,

@@ -31,7 +31,8 @@ from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_cl
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
 _LIST_SECONDS = 5.0
-_RUNNING_AGAIN, _STILL_RUNNING = "The previous release is running again", "The previous release is still running"
+_RUNNING_AGAIN = "The previous release is running again"
+_STILL_RUNNING = "The previous release is still running"
 
 
 async def undo_release(run: OperationRun) -> str:

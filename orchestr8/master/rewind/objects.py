@@ -33,7 +33,8 @@ class ObjectChange(NamedTuple):
 
     async def send(self, api: RequesterApi, *, dry_run: bool = False) -> None:
         """An object whose immutable fields differ is deleted and created again, unless it is a claim."""
-        target, query = api.target(self.key.kind, self.key.name), {"dryRun": "All" if dry_run else ""}
+        target = api.target(self.key.kind, self.key.name)
+        query = {"dryRun": "All" if dry_run else ""}
         if self.live and self.body:
             metadata = {name: each for name, each in self.body["metadata"].items() if name != "resourceVersion"}
             try:

@@ -54,7 +54,8 @@ def rollback(
     rollback. The command lists the writes that it will discard, and asks for confirmation.
     """
     items = cluster.items(what) if len(what) > 1 or "/" in what[0] else []
-    app, point = items[0].name if len(items) == 1 and items[0].resource.is_application else "", options["to_point"]
+    app = items[0].name if len(items) == 1 and items[0].resource.is_application else ""
+    point = options["to_point"]
     if at is not None and (not app or to_revision or point is not None):
         raise click.UsageError(
             "--at needs one application, such as app/shop, and excludes --to-revision and --to-point"

@@ -77,7 +77,12 @@ def create_cluster(options: MasterOptions, existing: MasterSettings, members: tu
                 adoption.stop_up()
             with_tokens = options.with_tokens and not others
             _start(
-                settings, address, public_address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed
+                settings,
+                address,
+                public_address,
+                also_worker=also_worker,
+                with_tokens=with_tokens,
+                restart=is_changed,
             )
         else:
             foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")

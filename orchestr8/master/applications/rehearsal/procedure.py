@@ -73,7 +73,8 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
 
     The error reaches events and alerts, so it names no page.
     """
-    rehearsal, reason = _Rehearsal(session, checked), REHEARSAL_IMPOSSIBLE
+    rehearsal = _Rehearsal(session, checked)
+    reason = REHEARSAL_IMPOSSIBLE
     try:
         await rehearsal.try_old_version()
         reason = REHEARSAL_FAILED
@@ -101,12 +102,16 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
 
 class _Rehearsal:
     def __init__(self, production: ReleaseSession, checked: CheckedPlan) -> None:
-        self._production, self._checked, self._plan = production, checked, checked.plan
+        self._production = production
+        self._checked = checked
+        self._plan = checked.plan
         self._copy = CopySession(production)
         self._client = PageClient(production, self._copy, checked.plan)
         self._changed = [each.key for each in self._plan.workloads if checked.changes_pods(each.key)]
         self._waiter = WorkloadWaiter(self._copy, self._plan.workloads, self._changed)
-        self._old, self._required, self._ignored = PageResults(), list[SitePage](), set[ObjectKey]()
+        self._old = PageResults()
+        self._required = list[SitePage]()
+        self._ignored = set[ObjectKey]()
         self._outage_seconds, self.migration_note = 0.0, ""
         self._old_images = dict(self._find_running_digests())
 
@@ -124,14 +129,17 @@ class _Rehearsal:
 
     async def try_old_version(self) -> None:
         """Find out what works in a copy. Whatever already fails there may need an outside service."""
-        copy, plan, production = self._copy, self._plan, self._production
+        copy = self._copy
+        plan = self._plan
+        production = self._production
         if plan.main and is_skipped(self._checked.results[plan.main_key]):
             raise OperationFailed(f"{plan.main} has the annotation {SKIP}")
         copy.run.print(NOTE, f"Rehearsing the release in a copy, {copy.namespace}")
         await copy.create(self._old_images)
         copy.start_timeout()
         for each in copy.view.list(Deployment, production.namespace):
-            key, is_database = ("Deployment", each.metadata.name), DATABASE_LABEL in each.metadata.labels
+            key = ("Deployment", each.metadata.name)
+            is_database = DATABASE_LABEL in each.metadata.labels
             if is_database or key == plan.main_key:
                 if each.status.available_replicas and find_workload(copy.view, copy.namespace, key):
                     await WorkloadWaiter(copy).wait(key)
@@ -154,7 +162,9 @@ class _Rehearsal:
             copy.print(NOTE, f"Ignoring {page.path}, which already fails: {old.statuses[page] or 'no response'}")
 
     async def try_new_version(self, *, runs_command: bool, stops_pods: bool) -> None:
-        copy, plan, started = self._copy, self._plan, trio.current_time()
+        copy = self._copy
+        plan = self._plan
+        started = trio.current_time()
         copy.start_timeout()
         await copy.remove([*((each.kind, each.name) for each in plan.replaced), *[plan.main_key] * stops_pods])
         await copy.put([self._checked.results[object_key(each)] for each in (*plan.files, *plan.shared)])

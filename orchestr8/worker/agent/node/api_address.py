@@ -110,7 +110,8 @@ class ApiForwarder:
         while True:
             await self._assigned.wait()
             while (forwarding := self._forwarding) is not None:
-                due, self._response_seconds = next_tick(self._check_seconds), []
+                due = next_tick(self._check_seconds)
+                self._response_seconds = []
                 await self._select_master(forwarding)
                 self._check_seconds = check_seconds(self._response_seconds)
                 await trio.sleep_until(due)
