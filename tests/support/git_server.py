@@ -95,6 +95,7 @@ def git_server(
     *,
     tls=False,
     host="127.0.0.1",
+    port=0,
     name="",
     object_format="sha1",
     inside=lambda make, *arguments: make(*arguments),
@@ -106,7 +107,7 @@ def git_server(
     """
     name = name or host
     repository = Repository(directory, object_format)
-    with inside(ThreadingHTTPServer, (host, 0), _Handler) as server:
+    with inside(ThreadingHTTPServer, (host, port), _Handler) as server:
         server.repository = repository
         server.handle_error = lambda *_: None  # clients are killed on purpose
         if tls:

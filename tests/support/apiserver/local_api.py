@@ -79,6 +79,11 @@ class LocalStore:
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[_Changes]:
         yield _Changes(self, since_revision)
 
+    def load(self, view: View) -> None:
+        """Replace all objects with those of ``view``, exactly as they are stored. No watch may be open."""
+        self._leader, self._local = State.copy_of(view, kinds.LEVEL), State.copy_of(view, kinds.LEVEL)
+        self._applied = len(self._log)
+
     def put(self, obj: Any) -> None:
         """Write an object as another client."""
         key = Key(obj.kind, obj.metadata.namespace, obj.metadata.name)
