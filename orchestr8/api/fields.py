@@ -76,9 +76,6 @@ class ApiStruct(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, g
     """Base class of API objects and their parts. Instances are frozen and never form cycles, so GC is disabled."""
 
 
-Noun = ApiStruct  # alias for the name in version 0.1.0, which user programs import
-
-
 def about(
     description: str,
     *,

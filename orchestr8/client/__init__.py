@@ -50,7 +50,6 @@ def __getattr__(name: str) -> Any:
 
         for cls in (Object, *(kind.cls for kind in kinds.KINDS)):  # a kind's module also has the classes of its fields
             candidate = getattr(sys.modules[cls.__module__], name, None)
-            # The name check skips legacy aliases, so that ResourceClaim is the kind and not the pod module's alias.
-            if isinstance(candidate, type) and issubclass(candidate, ApiStruct) and candidate.__name__ == name:
+            if isinstance(candidate, type) and issubclass(candidate, ApiStruct):
                 return candidate
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

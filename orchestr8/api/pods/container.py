@@ -121,9 +121,6 @@ class ContainerResourceClaim(ApiStruct, frozen=True, kw_only=True):
     request: Annotated[str | None, about("Name of a request in the claim. Unset means all requests.")] = None
 
 
-ResourceClaim = ContainerResourceClaim  # alias for the name in version 0.1.0, which user programs import
-
-
 class ResourceRequirements(ApiStruct, frozen=True, kw_only=True):
     """ResourceRequirements sets how much of each resource is reserved and how much may be used."""
 

@@ -12,8 +12,8 @@ from typing import Any
 
 import click
 
+from orchestr8.api.apply import server_side
 from orchestr8.api.apply.last_applied import KUBECTL, LAST_APPLIED, with_last_applied
-from orchestr8.api.apply.server_side import user_content
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.earlier_data import warn_of_earlier_data
 from orchestr8.cli.objects.files import PlacedManifest
@@ -23,7 +23,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.cli.transport.http import APPLY, JSON, MERGE, ApiClient, ApiResponse
-from orchestr8.client import manifests, server_side
+from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest, ManifestError
 from orchestr8.client.resources import with_query
 from orchestr8.errors import AlreadyExists, Cause, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
@@ -213,7 +213,7 @@ class _Attempt:
 
     def _result(self, response: ApiResponse, live: Object | None) -> ApplyResult:
         value = response.json()
-        verb = "unchanged" if user_content(value) == user_content(live) else "configured"
+        verb = "unchanged" if server_side.user_content(value) == server_side.user_content(live) else "configured"
         if response.code == 201:
             verb = "created"
         return ApplyResult(verb, value, (*response.warnings, *self._warnings))

@@ -16,9 +16,14 @@ from orchestr8.api.apply import managers
 from orchestr8.api.apply.last_applied import KUBECTL, with_last_applied
 from orchestr8.api.apply.layout import layout_of
 from orchestr8.api.apply.managers import FieldManager
+from orchestr8.api.apply.server_side import (
+    take_over_dropped,
+    with_repeated_keys,
+    without_dropped,
+    without_repeated_keys,
+)
 from orchestr8.api.encoding import codec
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.client.server_side import take_over_dropped, with_repeated_keys, without_dropped, without_repeated_keys
 
 LAYOUT = layout_of(Deployment)
 NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
