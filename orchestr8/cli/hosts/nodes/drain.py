@@ -10,7 +10,7 @@ import click
 from orchestr8.api.cluster.drain import DrainParameters
 from orchestr8.api.well_known import BY_USER, CORDONED_BY
 from orchestr8.cli.hosts.nodes import drains
-from orchestr8.cli.hosts.nodes.evictions import Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
+from orchestr8.cli.hosts.nodes.forecast import Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
 from orchestr8.cli.hosts.nodes.volume_copies import CopyWaiter
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.options.cluster import with_cluster

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, NODE_LINE, DrainParameters, DrainRules
-from orchestr8.cli.hosts.nodes.evictions import PodRemoval, pods_to_remove, print_forecast, select_node_pods
+from orchestr8.cli.hosts.nodes.forecast import PodRemoval, pods_to_remove, print_forecast, select_node_pods
 from orchestr8.cli.hosts.nodes.volume_copies import CopyWaiter
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.operations.commands import (

@@ -9,7 +9,7 @@ import click
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainRules
 from orchestr8.api.operation import operation_command
 from orchestr8.cli.hosts.nodes.drains import leader_runs_drains
-from orchestr8.cli.hosts.nodes.evictions import select_node_pods
+from orchestr8.cli.hosts.nodes.forecast import select_node_pods
 from orchestr8.cli.objects.operations.commands import DRAINS_PATH
 from orchestr8.cli.options.arguments import output_option
 from orchestr8.cli.options.cluster import with_cluster

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.hosts.nodes.evictions import WHATIF
+from orchestr8.cli.hosts.nodes.forecast import WHATIF
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest
 from orchestr8.cli.options.cluster import with_cluster
