@@ -248,7 +248,7 @@ def test_worker_is_promoted_reboots_itself_as_leader_and_is_demoted(cluster: Hos
     host.wait_for("w1 sees all members", lambda: members(host, "--kubeconfig=/root/own") == ("m1 m2 m3 w1", "w1 w2"))
     master.type("orchestr8 master transfer-leadership --to w1")
     host.run("orchestr8", "drain", "w1", "--reboot", "--kubeconfig", "/root/own", check=False)
-    assert master.type("orchestr8 drain --follow").endswith("node/w1 rebooted and uncordoned")
+    assert "node/w1 rebooted and uncordoned" in master.type("orchestr8 rollout follow node/w1")
     master.wait_for("w1 is uncordoned after its reboot", lambda: _count_reboots(master) == 2, seconds=300)
     master.wait_for("all members are ready", lambda: members(master) == ("m1 m2 m3 w1", "w1 w2"))
     worker = host.main_pid("orchestr8-worker")

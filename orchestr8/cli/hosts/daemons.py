@@ -27,7 +27,6 @@ from orchestr8.cli.access.local_master import (
     local_authorities,
 )
 from orchestr8.cli.hosts.local.role_loading import loading_role
-from orchestr8.cli.options.renamed import keep_former_name
 from orchestr8.cli.output import suggested_commands
 from orchestr8.cli.output.failures import TIMED_OUT, Failure, reporting_errors, require_root
 from orchestr8.cli.output.wrapping import echo
@@ -185,8 +184,6 @@ class _MasterGroup(click.Group):
 
         for command in (init.init, *masters.COMMANDS, recover.recover):
             self.add_command(command)
-        keep_former_name(self, "promote", masters.grant_vote)
-        keep_former_name(self, "demote", masters.revoke_vote)
 
 
 @click.group(

@@ -123,7 +123,7 @@ async def test_three_masters_reboot_although_the_command_ends_with_the_first(run
             terminal.cancel_scope.cancel()
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
         assert (hosts.reboots, hosts.leaders, hosts.cordoned()) == (NAMES, [], [])
-        printed = await operator.run("drain --follow")
+        printed = await operator.run("rollout follow node/m2")
         assert [line for line in printed.splitlines() if "rebooted" in line] == [
             f"node/{name} rebooted and uncordoned" for name in NAMES
         ]
@@ -169,7 +169,7 @@ async def test_the_window_reboots_only_while_it_is_open_and_finishes_its_host(ru
         assert (hosts.reboots, hosts.cordoned()) == (["m2"], ["m1"])
         assert (
             "skipping node m3, because the maintenance window has closed"
-            in (await operator.attempt("drain --follow")).stderr
+            in (await operator.attempt("rollout follow node/m2")).stderr
         )
 
 
@@ -347,7 +347,7 @@ async def test_the_window_reboots_masters_without_a_worker(operating, autojump_c
         assert not hosts.reboots
         await operator.run(hosts.window(0, 60))
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
-        printed = (await operator.run("drain --follow")).splitlines()
+        printed = (await operator.run("rollout follow node/m2")).splitlines()
         assert [each for each in printed if "rebooted" in each] == [f"master/{name} rebooted" for name in NAMES]
         await operator.until_healthy()
         assert (hosts.reboots, hosts.phases()) == (NAMES, [SUCCEEDED])
@@ -396,6 +396,6 @@ async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock, 
         warnings = (await operator.attempt(hosts.window(0, 60))).stderr
         assert ("the window skips master m1" in warnings) == (count == 1)
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
-        assert f"skipping master {words}" in (await operator.attempt("drain --follow")).stderr
+        assert f"skipping master {words}" in (await operator.attempt("rollout follow node/m1")).stderr
         await trio.sleep(40)
         assert (hosts.phases(), hosts.reboots) == ([SUCCEEDED], reboots)

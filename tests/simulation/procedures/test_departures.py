@@ -72,7 +72,7 @@ async def test_cancelled_evictions_leave_the_pod(tmp_path, autojump_clock, line)
     async with simulated_cluster(tmp_path) as cluster:
         node = await start_web(cluster)
         await cluster.run("create poddisruptionbudget web --selector=app=web --min-available=1")
-        for cancel in ("{cancel}", "rollout cancel node/{node}", "rollout cancel {name}", "drain --cancel"):
+        for cancel in ("{cancel}", "rollout cancel node/{node}", "rollout cancel {name}"):
             advice = await interrupt_blocked(cluster, line.format(node))
             (drain,) = unfinished_requests(cluster.view)
             assert "was cancelled" in await cluster.run(cancel.format(**advice, node=node, name=drain.name))
@@ -101,11 +101,3 @@ async def test_a_node_leaves_whichever_step_kills_the_leader(tmp_path, autojump_
             await cluster.run("rollout status deploy/web")
             await cluster.run(f"uncordon {node}")
         assert cluster.kills >= 4
-
-
-async def test_a_node_evicts_its_pods_itself_if_the_master_denies_its_drain(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr("orchestr8.master.drain.route.requesting_node", lambda identity: "")  # as earlier releases do
-    async with simulated_cluster(tmp_path) as cluster:
-        node = await start_web(cluster)
-        assert " evicted" in await cluster.run(LEAVE.format(node))
-        assert node not in {each.spec.node_name for each in cluster.pods()} and not operations_in(cluster.view)

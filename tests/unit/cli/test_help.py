@@ -1,4 +1,4 @@
-"""Test the grouping of `orchestr8 --help`, and the aliases of renamed commands."""
+"""Test the grouping of `orchestr8 --help`, and its aliases."""
 
 from __future__ import annotations
 
@@ -58,25 +58,6 @@ def test_the_help_of_an_alias_names_its_command(alias):
 @pytest.mark.parametrize(("typed", "expected"), [("cer", ["certificate"]), ("roll", ["rollback", "rollout"])])
 def test_completion_does_not_offer_aliases(typed, expected):
     assert [item.value for item in main.shell_complete(click.Context(main), typed)] == expected
-
-
-@pytest.mark.parametrize(
-    ("group", "former", "current"),
-    [
-        ("master", "promote", "grant-vote"),
-        ("master", "demote", "revoke-vote"),
-        ("node", "promote", "add-master-role"),
-        ("node", "demote", "remove-master-role"),
-        ("volume", "backups", "list-backups"),
-        ("cluster", "upgrade", "upgrade-over-ssh"),
-    ],
-)
-def test_a_former_name_runs_the_same_command_but_is_not_listed(group, former, current):
-    alias, command = subcommands(group)[former], subcommands(group)[current]
-    assert (alias.callback, alias.params) == (command.callback, command.params)
-    assert f"Former name of `{group} {current}`" in CliRunner().invoke(main, [group, former, "--help"]).stdout
-    listed = re.findall(r"^  (\S+)", CliRunner().invoke(main, [group, "--help"]).stdout, re.MULTILINE)
-    assert current in listed and former not in listed
 
 
 def test_cert_and_certificate_have_the_same_subcommands():

@@ -5,8 +5,6 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.data.volumes import backups, classes, listing, replication, transfer, trash
-from orchestr8.cli.objects.operations import commands as operations
-from orchestr8.cli.options.renamed import keep_former_name
 
 
 @click.group(
@@ -37,6 +35,3 @@ for command in (
     classes.class_,
 ):
     volume.add_command(command)
-keep_former_name(volume, "backups", backups.list_backups)
-keep_former_name(volume, "follow", operations.follow, moved_to="rollout")
-keep_former_name(volume, "cancel", operations.cancel, moved_to="rollout")

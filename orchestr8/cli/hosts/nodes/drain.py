@@ -6,16 +6,15 @@ from collections.abc import Sequence
 from typing import Any
 
 import click
+import msgspec
 
 from orchestr8.api.cluster.drain import DrainParameters
 from orchestr8.api.well_known import BY_USER, CORDONED_BY
-from orchestr8.cli.hosts.nodes import drains
-from orchestr8.cli.hosts.nodes.forecast import Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
-from orchestr8.cli.hosts.nodes.volume_copies import CopyWaiter
+from orchestr8.cli.hosts.nodes import drains, forecast
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
-from orchestr8.cli.output.failures import UNREACHABLE, Failure
+from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.errors import BadRequest, NotFound
@@ -75,8 +74,6 @@ Examples:
 @_nodes
 @_selector
 @click.option("--reboot", is_flag=True, help="Reboot and uncordon the node afterwards; implies --ignore-daemonsets.")
-@click.option("--follow", is_flag=True, hidden=True, help="Former name of `rollout follow`.")
-@click.option("--cancel", is_flag=True, hidden=True, help="Former name of `rollout cancel`.")
 @click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
 @click.option("--ignore-daemonsets", is_flag=True, help="Leave DaemonSet pods on the node.")
 @click.option("--ignore-replication", is_flag=True, help="Do not wait until replicated volumes are Protected.")
@@ -101,8 +98,6 @@ def drain(
     nodes: tuple[str, ...],
     selector: str | None,
     reboot: bool,
-    follow: bool,
-    cancel: bool,
     pod_selector: str | None,
     ignore_daemonsets: bool,
     ignore_replication: bool,
@@ -120,15 +115,10 @@ def drain(
     leader does the work, so the drain continues if this command is interrupted or its host reboots. To stop it, run
     `orchestr8 rollout cancel node/NAME`.
     """
-    if follow or cancel:
-        if (follow and cancel) or selector or sender.is_dry:
-            raise click.UsageError("--follow and --cancel cannot be combined with each other, -l or --dry-run")
-        drains.cancel_drains(cluster, nodes) if cancel else drains.follow_drains(cluster, nodes, sender)
-        return
     try:
         seconds, items = duration_seconds(timeout), _selected_nodes(cluster, nodes, selector)
     except NotFound:
-        if reboot and nodes and drains.leader_runs_drains(cluster):  # it explains a master that is not a node
+        if reboot and nodes:  # the leader explains a master that is not a node
             drains.check_drain(
                 cluster, DrainParameters(nodes=tuple(dict.fromkeys(map(_node_name, nodes))), reboot=True)
             )
@@ -148,48 +138,39 @@ def drain(
         timeout_seconds=seconds,
         forget_after_seconds=skip_wait_for_delete_timeout,
     )
-    copies = None if ignore_replication else CopyWaiter(cluster, "--ignore-replication")
-    removal = PodRemoval(
-        cluster, grace_period, seconds, not disable_eviction, sender.is_server_dry_run, options.rules, copies
-    )
-    is_supported = drains.leader_runs_drains(cluster)
-    if is_supported and not sender.is_dry:
-        drains.run_drain(removal, options, sender)
+    if not sender.is_dry:
+        drains.run_drain(cluster, options, sender)
     elif not reboot:
-        _drain(cluster, items, pod_selector, removal, sender)
-    elif not is_supported:
-        raise Failure(
-            "nothing was changed, because the masters run an earlier version, which cannot reboot hosts by itself",
-            "finish the upgrade with `orchestr8 upgrade`, or drain without --reboot, reboot the host and uncordon it",
-            UNREACHABLE,
-        )
+        _dry_run(cluster, options, sender)
     else:
         drains.check_drain(cluster, options)
         for item in items:
-            _drain(cluster, [item], pod_selector, removal, sender)
+            _dry_run(cluster, msgspec.structs.replace(options, nodes=(item.name,)), sender)
             sender.show(item, cluster.get(item), "rebooted and uncordoned")
 
 
-def _drain(
-    cluster: Cluster, items: Sequence[ResourceRef], pod_selector: str | None, removal: PodRemoval, sender: ChangeSender
-) -> None:
-    """Drain without the leader: cordon all nodes, then drain them one at a time, continuing after a failure."""
+def _dry_run(cluster: Cluster, options: DrainParameters, sender: ChangeSender) -> None:
+    """Print what the leader would do: cordon all nodes, then drain them one at a time, continuing after a failure."""
+    items = [ResourceRef(cluster.find("nodes"), name) for name in options.nodes]
     _set_schedulable(cluster, items, sender, is_schedulable=False)
     failed: list[Failure] = []
-    simulated_moves: list[Pod] = []  # pods that the dry run treats as already moved
+    moved: list[forecast.Pod] = []
     for item in items:
         try:
-            pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
-            print_forecast(removal, [each.name for each in items], pods, simulated_moves)
-            if sender.is_dry and removal.copies is not None:
-                removal.copies.print_forecast(item.name)
-            print_dry_run(pods) if sender.is_local else removal.run(item.name, pods, pod_selector)
+            pods = forecast.pods_to_remove(cluster, item.name, options.pod_selector or None, options.rules)
         except Failure as failure:
             failed.append(failure)
             failure.show()
+            continue
+        forecast.print_moves(cluster, options, pods, moved)
+        if not options.ignore_replication:
+            forecast.print_volume_waits(cluster, item.name)
+        if sender.is_local:
+            forecast.print_client_dry_run(pods)
         else:
-            simulated_moves += pods if sender.is_dry else []
-            sender.show(item, cluster.get(item), "drained")
+            forecast.send_server_dry_run(cluster, options, pods)
+        moved += pods
+        sender.show(item, cluster.get(item), "drained")
     if failed:
         raise SystemExit(failed[0].exit_code)
 

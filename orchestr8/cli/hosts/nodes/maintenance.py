@@ -8,13 +8,11 @@ import click
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainRules
 from orchestr8.api.operation import operation_command
-from orchestr8.cli.hosts.nodes.drains import leader_runs_drains
 from orchestr8.cli.hosts.nodes.forecast import select_node_pods
 from orchestr8.cli.objects.operations.commands import DRAINS_PATH
 from orchestr8.cli.options.arguments import output_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
-from orchestr8.cli.output.failures import UNREACHABLE, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.cli.transport.http import MERGE
@@ -81,9 +79,6 @@ def set_(
             window_zone(timezone)
         except ValueError as error:
             raise click.BadParameter(str(error), param_hint="--timezone") from None
-    if not leader_runs_drains(cluster):
-        message = "nothing was changed, because the masters run an earlier version, which has no maintenance window"
-        raise Failure(message, "finish the upgrade with `orchestr8 upgrade`", UNREACHABLE)
     given = {"window": text, "timeZone": timezone, "deleteEmptyDirData": delete_emptydir_data, "force": force}
     _write_settings(cluster, {name: value for name, value in given.items() if value is not None})
     with printing.ProgressLine() as progress:
@@ -160,7 +155,7 @@ def _print_window(cluster: Cluster, described: dict[str, Any]) -> None:
 def _node_warnings(cluster: Cluster, node: dict[str, Any], described: dict[str, Any]) -> list[str]:
     name, warnings = node["name"], [f"on {node['name']}, {each}" for each in node["updateProblems"]]
     if node["automaticUpdates"] is None:
-        warnings.append(f"{name} has not reported on its updates: it is down, or its worker needs `orchestr8 upgrade`")
+        warnings.append(f"{name} has not reported on its updates: it is down, or has only just started")
     rules = DrainRules(described["force"], True, described["deleteEmptyDirData"])
     try:
         refusal = select_node_pods(cluster, name, None, rules).refusal

@@ -24,7 +24,6 @@ from orchestr8.cli.objects.change.data_loss import announce_node_data, hostname_
 from orchestr8.cli.options.arguments import ignored_yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
-from orchestr8.cli.options.renamed import keep_former_name
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.problem_list import print_reported_problems
@@ -312,7 +311,3 @@ def _replace_taint(cluster: Cluster, item: ResourceRef, taints: list[dict[str, s
         with attempts:
             cluster.api.request("PATCH", cluster.path(item), change, content_type=MERGE)
             return
-
-
-keep_former_name(node, "promote", add_master_role)
-keep_former_name(node, "demote", remove_master_role)

@@ -23,7 +23,6 @@ from orchestr8.cli.hosts.remote.steps import Hosts
 from orchestr8.cli.hosts.setup.host_setup import open_ports_option
 from orchestr8.cli.hosts.setup.init import restore_options
 from orchestr8.cli.options.arguments import yes_option
-from orchestr8.cli.options.renamed import keep_former_name
 from orchestr8.cli.output import suggested_commands
 from orchestr8.cli.output.failures import TIMED_OUT, Failure, reporting_errors
 from orchestr8.cli.output.problem_list import print_reported_problems
@@ -321,9 +320,6 @@ def upgrade_over_ssh(request: _Request, via: str | None, program: Path | None) -
         return
     hosts.execute(steps)
     echo(f"all hosts are running {manifest.version}")
-
-
-keep_former_name(cluster, "upgrade", upgrade_over_ssh)
 
 
 @cluster.command(

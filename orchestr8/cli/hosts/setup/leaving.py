@@ -122,7 +122,7 @@ def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, se
     name, directory = settings.worker.name, Path(settings.worker.data_dir)
     try:
         _drain(cluster, settings, force, seconds)
-    except (Unavailable, Forbidden) as error:  # 0.1.0 masters do not allow a node to cordon itself
+    except (Unavailable, Forbidden) as error:
         raise type(error)(f"{error.message}; on a master instead: orchestr8 node remove {name}") from error
     stop_worker(settings, with_pods=True)
     leftovers = removal.podman_leftovers(settings)

@@ -40,7 +40,7 @@ def _pages(context: click.Context) -> Iterator[tuple[str, str]]:
 def _subcommand_contexts(context: click.Context) -> Iterator[click.Context]:
     if isinstance(group := context.command, click.Group):
         for name in group.list_commands(context):
-            if (command := group.get_command(context, name)) and not command.hidden:
+            if command := group.get_command(context, name):
                 yield click.Context(command, context, name)
 
 

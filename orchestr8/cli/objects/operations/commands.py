@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-
 import click
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
@@ -16,7 +13,7 @@ from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import Conflict, Forbidden, NotFound
+from orchestr8.errors import Conflict, Forbidden
 from orchestr8.util.terminal_text import sanitized
 
 DRAINS_PATH = "/orchestr8/v1/drains"
@@ -56,7 +53,7 @@ def cancel(cluster: Cluster, what: str) -> None:
     denial: Forbidden | None = None
     for name in reversed(names):  # otherwise the next one would start
         try:
-            if not cancel_operation(cluster, namespace, name):
+            if not _cancel_operation(cluster, namespace, name):
                 raise Conflict(f"operation {name} has succeeded, because it was too late to cancel it")
         except Forbidden as error:  # a teammate's release must not keep users from cancelling their own
             denial = error
@@ -64,7 +61,7 @@ def cancel(cluster: Cluster, what: str) -> None:
         raise denial
 
 
-def cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:
+def _cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:
     """Wait until the operation is undone. Return False if it has succeeded instead."""
     try:
         run_with_progress(cluster, f"{operation_path(namespace, name)}/cancel", {}, "copied")
@@ -76,14 +73,13 @@ def cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:
     return False
 
 
-def resolve_drains(cluster: Cluster, names: Sequence[str], *, or_last: bool) -> list[str]:
-    """Return the unfinished drains with one of these names or nodes, oldest first. Without names, return all.
+def _resolve_drains(cluster: Cluster, node: str, *, or_last: bool) -> list[str]:
+    """Return the unfinished drains of the node, oldest first.
 
     With ``or_last``, return the newest drain if all have finished.
     """
-    wanted = {name.removeprefix("node/").removeprefix("nodes/") for name in names}
     items = cluster.api.get(DRAINS_PATH)["items"]
-    found = [each for each in items if not wanted or wanted & {each["name"], *each["parameters"]["nodes"]}]
+    found = [each for each in items if node in each["parameters"]["nodes"]]
     if chosen := [each for each in found if not each["isFinished"]] or (found[-1:] if or_last else []):
         return [each["name"] for each in chosen]
     hint = f"to list the drains of the last two days: orchestr8 get operations -n {DRAIN_NAMESPACE}"
@@ -95,9 +91,8 @@ def _resolve(cluster: Cluster, what: str, *, or_last: bool) -> tuple[str, list[s
     kind, _, name = what.rpartition("/")
     plural = cluster.find(kind).plural if kind else PLURAL
     if plural == "nodes":
-        return DRAIN_NAMESPACE, resolve_drains(cluster, [name], or_last=or_last)
-    if plural == PLURAL and cluster.explicit_namespace is None:
-        with suppress(NotFound, Forbidden):  # an earlier master lacks the route
-            if any(each["name"] == name for each in cluster.api.get(DRAINS_PATH)["items"]):
-                return DRAIN_NAMESPACE, [name]
+        return DRAIN_NAMESPACE, _resolve_drains(cluster, name, or_last=or_last)
+    may_be_drain = plural == PLURAL and cluster.explicit_namespace is None
+    if may_be_drain and any(each["name"] == name for each in cluster.api.get(DRAINS_PATH)["items"]):
+        return DRAIN_NAMESPACE, [name]
     return cluster.namespace, resolve_releases(cluster, what, or_last=or_last)

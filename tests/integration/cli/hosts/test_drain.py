@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -37,30 +38,23 @@ async def test_a_node_is_cordoned_and_uncordoned(tmp_path: Path) -> None:
         await two("cordon", fails=True)
 
 
-@pytest.fixture(params=["leader", "earlier masters"])
-def draining(request: pytest.FixtureRequest, tmp_path: Path) -> Any:
-    """Compare the programs while the leader does the work, and with masters that lack the route for that."""
-
-    @asynccontextmanager
-    async def opened() -> Any:
-        async with both(tmp_path) as two:
-            if request.param == "leader":
-                await two.theirs.request("POST", "/api/v1/namespaces", SYSTEM_NAMESPACE)
-                async with running_drains(two.ours):
-                    yield two
-            else:
-                routes = {name: route for name, route in two.ours.deps.routes.items() if name != "drains"}
-                object.__setattr__(two.ours.deps, "routes", routes)
-                yield two
-
-    return opened
+@asynccontextmanager
+async def draining(directory: Path) -> AsyncIterator[BothPrograms]:
+    async with both(directory) as two:
+        await two.theirs.request("POST", "/api/v1/namespaces", SYSTEM_NAMESPACE)
+        async with running_drains(two.ours):
+            yield two
 
 
-async def test_drain_evicts_pods_that_have_a_controller(draining: Any) -> None:
-    async with draining() as two:
+async def test_drain_evicts_pods_that_have_a_controller(tmp_path: Path) -> None:
+    async with draining(tmp_path) as two:
         await with_nodes(two)
         await two.put(PODS, owned("web", "ReplicaSet"))
         assert await two("drain", "w1", "--dry-run=client")
+        before = two.ours.store.revision
+        assert "evicting pod default/web (server dry run)\n" in await two("drain", "w1", "--dry-run=server")
+        assert (await two.cli("drain", "w1", "--dry-run=server", "--disable-eviction")).exit_code == 0
+        assert two.ours.store.revision == before
         assert await two("drain", "w1") == (
             "node/w1 cordoned\nevicting pod default/web\npod/web evicted\nnode/w1 drained\n"
         )
@@ -85,9 +79,9 @@ def test_ingress_proxy_is_kept_and_does_not_block_a_drain(namespace: str, stays:
     ],
 )
 async def test_drain_requires_flags_for_bare_empty_dir_and_daemon_pods(
-    draining: Any, document: dict[str, Any], flag: str
+    tmp_path: Path, document: dict[str, Any], flag: str
 ) -> None:
-    async with draining() as two:
+    async with draining(tmp_path) as two:
         await with_nodes(two)
         template = {"metadata": {"labels": {"app": "o"}}, "spec": pod()["spec"]}
         spec = {"selector": {"matchLabels": {"app": "o"}}, "template": template}
@@ -99,8 +93,8 @@ async def test_drain_requires_flags_for_bare_empty_dir_and_daemon_pods(
         await two("drain", "w1", flag)
 
 
-async def test_drain_names_the_budget_that_blocks_an_eviction(draining: Any) -> None:
-    async with draining() as two:
+async def test_drain_names_the_budget_that_blocks_an_eviction(tmp_path: Path) -> None:
+    async with draining(tmp_path) as two:
         await with_nodes(two)
         budget = {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}
         document = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "b"}, "spec": budget}
@@ -108,8 +102,9 @@ async def test_drain_names_the_budget_that_blocks_an_eviction(draining: Any) -> 
         await two.put(PODS, owned("web", "ReplicaSet"))
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
         await two.patch(f"{PODS}/web/status", {"status": ready})
+        why = "The disruption budget b needs 1 healthy pods and has 1 currently"
+        assert f"cannot evict pod default/web yet: {why}\n" in (await two.cli("drain", "w1", "--dry-run=server")).stderr
         result = await two.cli("drain", "w1", "--timeout=1s")
         assert result.exit_code == 7
-        why = "The disruption budget b needs 1 healthy pods and has 1 currently"
         assert f"cannot evict pod default/web yet: {why}\n" in result.stderr
         assert f"error: timed out waiting for default/web ({why})\n" in result.stderr

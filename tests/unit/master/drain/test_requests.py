@@ -1,4 +1,4 @@
-"""Tests of drains that users request: permissions, output, following, cancelling and earlier leaders."""
+"""Tests of drains that users request: permissions, output, following and cancelling."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.well_known import CORDONED_BY
 from orchestr8.master.apiserver.messages import ClientCertificate
 from tests.support.apiserver.samples import PODS, pod
-from tests.support.drains import MERGE, cluster, master
+from tests.support.drains import MERGE, cluster
 
 DRAINS = "/orchestr8/v1/drains"
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
@@ -67,7 +67,7 @@ async def test_a_failure_on_one_node_does_not_stop_a_plain_drain(tmp_path):
         result = await hosts.cli("drain w1 w2 w1")
         assert (result.exit_code, result.stdout) == (1, "node/w1 cordoned\nnode/w2 cordoned\nnode/w2 drained\n")
         assert "Pods that declare no controller (use --force to override): default/alone" in result.stderr
-        again = await hosts.cli("drain --follow")
+        again = await hosts.cli("rollout follow node/w1")
         assert (again.exit_code, again.stdout) == (1, result.stdout)
         assert (await hosts.cli("drain w2 -o name")).stdout == "node/w2\nnode/w2\n"
 
@@ -95,8 +95,8 @@ async def test_a_blocked_reboot_stops_and_uncordons_only_its_own_cordon(tmp_path
 @pytest.mark.parametrize(
     ("commands", "cordoned", "words"),
     [
-        (["drain --cancel w1"], [], "was cancelled. Node w1 is uncordoned"),
-        (["cordon w1", "drain --cancel"], ["w1"], "was cancelled"),
+        (["rollout cancel node/w1"], [], "was cancelled. Node w1 is uncordoned"),
+        (["cordon w1", "rollout cancel node/w1"], ["w1"], "was cancelled"),
         (["uncordon w1"], [], "node w1 was uncordoned, which ends its drain"),
     ],
 )
@@ -110,9 +110,9 @@ async def test_changing_ones_mind_during_a_reboot(tmp_path, commands, cordoned, 
         assert second.exit_code == 7 and "timed out waiting for operation drain-w1-" in second.stderr
         for line in commands:
             assert (await hosts.cli(line)).exit_code == 0
-        assert words in (await hosts.cli("drain --follow w1")).stderr
+        assert words in (await hosts.cli("rollout follow node/w1")).stderr
         assert (hosts.cordoned(), hosts.asked) == (cordoned, [])
-        assert (await hosts.cli("drain --cancel")).exit_code == 3
+        assert (await hosts.cli("rollout cancel node/w1")).exit_code == 3
 
 
 async def test_a_drain_waits_for_a_build_without_an_operation(tmp_path):
@@ -125,15 +125,7 @@ async def test_a_drain_waits_for_a_build_without_an_operation(tmp_path):
         await hosts.until_step("waiting for the build in pod default/build-x")
         assert hosts.cordoned() == []
         await hosts.api.request("DELETE", f"{PODS}/build-x?gracePeriodSeconds=0")
-        assert (await hosts.cli("drain --follow")).stdout.endswith("node/w1 drained\n")
-
-
-async def test_an_earlier_leader_drains_through_the_client_and_refuses_a_reboot(tmp_path):
-    async with cluster(tmp_path, master("m1", "leader") | {"version": "0.1.1"}) as hosts:
-        refused = await hosts.cli("drain w1 --reboot")
-        assert (refused.exit_code, hosts.cordoned()) == (6, []) and "orchestr8 upgrade" in refused.stderr
-        assert (await hosts.cli("drain w1")).stdout.endswith("pod/web evicted\nnode/w1 drained\n")
-        assert (await hosts.api.request("GET", DRAINS))["items"] == []
+        assert "node/w1 drained\n" in (await hosts.cli("rollout follow node/w1")).stdout
 
 
 async def test_a_master_without_a_worker_is_named_and_not_rebooted(tmp_path):

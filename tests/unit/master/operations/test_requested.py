@@ -220,11 +220,11 @@ async def test_commands_follow_and_cancel(world, autojump_clock, tmp_path, monke
     operator = Operator.of_api(world.deps, tmp_path, monkeypatch)
     await start_slow_restore(world)
     assert "mine" in await operator.run("get operations")
-    assert "operation mine was cancelled" in await operator.run("volume cancel mine")
-    assert (await operator.attempt("volume follow mine")).exit_code == 4
+    assert "operation mine was cancelled" in await operator.run("rollout cancel mine")
+    assert (await operator.attempt("rollout follow mine")).exit_code == 4
     await world.request("POST", OPERATIONS, manifest(name="next", **LATEST))
-    assert "succeeded" in await operator.run("volume follow next")
-    assert "too late" in (await operator.attempt("volume cancel next")).stderr
+    assert "succeeded" in await operator.run("rollout follow next")
+    assert "too late" in (await operator.attempt("rollout cancel next")).stderr
 
 
 async def test_command_refuses_and_changes_nothing_if_the_leader_runs_no_operations(world, autojump_clock):
