@@ -16,7 +16,6 @@ from urllib.parse import quote
 import click
 from click.core import ParameterSource
 
-from orchestr8.cli.transport.cluster import MASTERS_PATH
 from orchestr8.errors import ConfigError, NotFound, Orchestr8Error, Unavailable
 
 if TYPE_CHECKING:
@@ -177,7 +176,7 @@ def _configured_members(settings: MasterSettings) -> dict[str, str]:
 
 def _current_members(settings: MasterSettings) -> dict[str, str]:
     """Return the masters' addresses by name according to the local master, or {} if it is not running."""
-    from orchestr8.cli.transport.cluster import joined_masters
+    from orchestr8.cli.transport.cluster import MASTERS_PATH, joined_masters
 
     try:
         with _api(settings) as api:
