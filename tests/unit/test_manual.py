@@ -55,6 +55,8 @@ def test_every_command_in_the_manual_is_valid(line: str) -> None:
     while isinstance(command, click.Group) and words and command.get_command(context, words[0]) is not None:
         command = command.get_command(context, words.pop(0)) or command
     assert command is not main, f"there is no verb {words[0]!r}"
+    if isinstance(command, click.Group) and words:
+        assert not words[0].islower() or words[0].startswith("-"), f"there is no subcommand {words[0]!r}"
     known = {option for parameter in command.get_params(context) for option in parameter.opts}
     given = {word.partition("=")[0] for word in words if word.startswith("-")}
     letters = {f"-{letter}" for word in given - known if not word.startswith("--") for letter in word[1:]}  # -it

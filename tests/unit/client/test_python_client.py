@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -37,6 +38,17 @@ async def test_documented_example_prints_the_documented_output(tmp_path: Path) -
     assert f"`{printed}`" in PAGE.read_text()
 
 
+def test_every_documented_name_can_be_imported() -> None:
+    page = PAGE.read_text()
+    imports = re.findall(r"from orchestr8\S* import [\w, ]+", page)
+    errors = re.findall(r"`([A-Z]\w+)`", page.partition("| exception |")[2].partition("\n\n")[0])
+    methods = re.findall(r"`(\w+)\(", page.partition("| method |")[2].partition("\n\n")[0])
+    assert min(len(imports), len(errors), len(methods)) >= 3
+    program = [*imports, f"from orchestr8.errors import {', '.join(errors)}", "from orchestr8.client import Client"]
+    program += [f"Client.{name}" for name in methods]
+    subprocess.run([sys.executable, "-c", "\n".join(program)], check=True)
+
+
 @pytest.mark.parametrize("kind", kinds.KINDS, ids=lambda kind: kind.kind)
 def test_every_kind_is_imported_by_its_name(kind: Any) -> None:
     assert getattr(orchestr8.client, kind.cls.__name__) is kind.cls
@@ -46,6 +58,7 @@ def test_nested_types_are_importable_and_unknown_names_are_not() -> None:
     from orchestr8.client import Container, DeploymentSpec, LabelSelector, OwnerReference, PodTemplateSpec, open_client
 
     assert {each.__module__.split(".")[1] for each in (Container, DeploymentSpec, LabelSelector)} == {"api"}
+    assert orchestr8.client.ContainerResourceClaim(name="gpu").name == "gpu"
     assert OwnerReference(name="a").name == "a"
     assert PodTemplateSpec().spec is not None
     assert open_client is import_module("orchestr8.client.session").open_client
