@@ -9,6 +9,7 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import Unavailable
+from orchestr8.master.apiserver.messages import json_response
 from orchestr8.master.controllers.node import reboot
 from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.whatif.route import WhatIf
@@ -18,6 +19,7 @@ from tests.support.apiserver.fakes import FakeMasters, FakeWorker
 from tests.support.apiserver.samples import PODS, pod
 from tests.support.cli.drain import NODES, owned, running_drains
 from tests.support.cli.kubectl_comparison import both
+from tests.support.cli.statuses import reporting
 
 SETS = "/apis/apps/v1/namespaces/default/replicasets"
 MERGE = "application/merge-patch+json"
@@ -39,10 +41,16 @@ class Hosts(FakeMasters):
         super().__init__()
         self.api, self.masters, self.refusal = api, masters, None
         self.disconnects_on = ""  # the action that the worker performs without responding
+        self.revoked = []
 
     async def describe(self):
         leader = next(each["name"] for each in self.masters if each["role"] == "leader")
-        return {"leader": leader, "masters": self.masters, "answeredBy": self.masters[0]["name"]}
+        return {"leader": leader, "masters": self.masters, "answeredBy": self.masters[0]["name"], **reporting()}
+
+    async def revoke(self, deps, call):
+        call.require_path()
+        self.revoked.append(call.request.json(dict)["name"])
+        return json_response({})
 
     async def change(self, change):
         self.asked.append(("remove master", change.name))
@@ -98,7 +106,8 @@ async def cluster(directory, *masters):
             metadata = {"name": name, "labels": {"rack": "1"}}
             await api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
             await hosts.set_status(name)
-        object.__setattr__(api.deps, "routes", {**api.deps.routes, "whatif": WhatIf("10.70.0.0/16").answer})
+        routes = {"whatif": WhatIf("10.70.0.0/16").answer, "certificates": hosts.revoke}
+        object.__setattr__(api.deps, "routes", {**api.deps.routes, **routes})
         template = {"metadata": {"labels": {"app": "web"}}, "spec": pod()["spec"]}
         spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
         owner = await api.request("POST", SETS, {"metadata": {"name": "o"}, "spec": spec})

@@ -202,9 +202,7 @@ def _set_issuer(
 
 
 def _read_settings(cluster: Cluster) -> Settings:
-    settings: Settings | None = cluster.api.get(_SETTINGS).get("spec", {}).get("authentication")
-    if settings is None:
-        raise Failure(f"{cluster.api.server} runs an older version without single sign-on", "upgrade every master")
+    settings: Settings = cluster.api.get(_SETTINGS)["spec"]["authentication"]
     return settings
 
 
@@ -214,8 +212,6 @@ def _check_settings(cluster: Cluster, new: Settings, url: str | None, skip_provi
     cluster.api.request("PATCH", f"{_SETTINGS}?dryRun=All&fieldValidation=Strict", patch, content_type=MERGE)
     issuers = [] if skip_providers else [each["issuer"] for each in new["jwt"] if url in (None, each["issuer"]["url"])]
     result = cluster.api.request("POST", "/orchestr8/v1/issuers", {"issuers": issuers}).json()
-    if older := ", ".join(result["older"]):
-        raise Failure(f"these masters run an older version without single sign-on: {older}", "upgrade every master")
     for master, errors in sorted(result["errors"].items()):
         if errors:
             raise Failure(

@@ -8,7 +8,7 @@ from orchestr8 import limits
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.util.dashboard_urls import object_page, page_address
 
 _MINUTES = limits.LOGIN_LINK_SECONDS // 60
@@ -69,14 +69,7 @@ def dashboard(
 
 def login_link(cluster: Cluster, *page: str) -> str:
     """Return a login link for a dashboard page. Raises API errors."""
-    try:
-        link = cluster.api.request("POST", "/orchestr8/v1/session/link").json()
-    except (NotFound, Forbidden) as error:
-        if isinstance(error, Forbidden) and "cannot post path" not in error.message:
-            raise
-        raise NotFound(
-            f"{cluster.api.server} runs an older version without the dashboard: orchestr8 upgrade FILE"
-        ) from error
+    link = cluster.api.request("POST", "/orchestr8/v1/session/link").json()
     return page_address(link.get("publicUrl") or cluster.external_server(), *page, login_code=link["code"])
 
 

@@ -62,8 +62,8 @@ def _encryption(cluster: Cluster) -> dict[str, Any]:
     encryption: dict[str, Any] | None = cluster.api.get("/orchestr8/v1/status").get("encryption")
     if encryption is None:
         raise Failure(
-            f"{cluster.api.server} did not report its encryption status: it runs an older version or is busy",
-            "upgrade every master, or try again",
+            f"{cluster.api.server} did not report its encryption status, because it is busy",
+            "try again",
         )
     return encryption
 

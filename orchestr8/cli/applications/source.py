@@ -90,8 +90,7 @@ def add(
     wait_seconds = duration_seconds(timeout)
     name = name or default_source_name(url)
     spec = {"url": url, "path": path, "branch": branch, "everySeconds": int(duration_seconds(every)), "secret": secret}
-    optional = {"tag": tag, "values": values, "decryptionSecret": decryption_secret}
-    spec |= {field: value for field, value in optional.items() if value}  # an older master rejects these fields
+    spec |= {"tag": tag, "values": values, "decryptionSecret": decryption_secret}
     added = cluster.api.request("PUT", f"{source_path(cluster, name)}?replace={replace}", spec).json()
     echo(f"source/{name} added")
     echo(f"Webhook URL to trigger a sync (shown only once): {webhook_url(cluster, added)}")

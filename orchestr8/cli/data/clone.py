@@ -16,7 +16,6 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, duration_seconds
-from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 
 _CLONES_PATH = "/orchestr8/v1/clones"
@@ -48,15 +47,10 @@ def clone(cluster: Cluster, source: str | None, copy: str | None, is_list: bool,
     """
     if (source, copy) != (None, None) if is_list else not (source and copy):
         raise click.UsageError("specify either the namespace to copy and a name for the copy, or --list")
-    try:
-        if source and copy:
-            _create(cluster, source, copy, options)
-        else:
-            _list(cluster)
-    except (NotFound, Forbidden) as error:
-        if _CLONES_PATH not in error.message and "could not find the requested resource" not in error.message:
-            raise
-        raise Failure("the connected master is too old to clone namespaces", "run `orchestr8 upgrade`") from error
+    if source and copy:
+        _create(cluster, source, copy, options)
+    else:
+        _list(cluster)
 
 
 def _create(cluster: Cluster, source: str, copy: str, options: dict[str, Any]) -> None:

@@ -12,7 +12,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.image_archive import Archive, Found, Part, unique
-from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import Conflict, Forbidden, OutcomeUnknown, Unavailable
 
 IMAGES_PATH = "/orchestr8/v1/images"
 LOADED_IMAGES = "/apis/orchestr8.io/v1/loadedimages"
@@ -57,7 +57,7 @@ def upload_image(cluster: Cluster, archive: Archive, image: Found) -> str:
         try:
             upload_blobs(cluster, unique(image.parts), archive.piece, node)
             return str(node)
-        except (Unavailable, NotFound) as error:  # the node is down or runs an older version
+        except Unavailable as error:
             problems.append(f"{node}: {error.message}")
     raise Unavailable(f"no node accepted the image: {'; '.join(problems) or 'no node is ready'}")
 

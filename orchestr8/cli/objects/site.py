@@ -21,7 +21,7 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import with_query
-from orchestr8.errors import Forbidden, NotFound, OlderMasters, Orchestr8Error
+from orchestr8.errors import Forbidden, Orchestr8Error
 
 _POLL_SECONDS = 0.2
 _CONNECT_SECONDS = 2.0
@@ -44,11 +44,8 @@ class HttpsSite:
 
     def report(self) -> Document:
         """Return the master's IngressHostReport."""
-        try:
-            path = f"/orchestr8/v1/ingress-hosts/{quote(self._cluster.namespace)}/{self.host}"
-            return dict(self._cluster.api.get(path))
-        except NotFound:
-            raise OlderMasters("the master is too old to set up a host name: run `orchestr8 upgrade` first") from None
+        path = f"/orchestr8/v1/ingress-hosts/{quote(self._cluster.namespace)}/{self.host}"
+        return dict(self._cluster.api.get(path))
 
     def check(self, ingress: str, guards: Collection[str] = ()) -> None:
         """Raise an error if the Ingress could not serve this host. Nothing is changed."""
@@ -157,9 +154,9 @@ def site_summary(report: Document, host: str, namespace: str, *, is_new: bool) -
             "import the file into your browser, or pass it to curl with --cacert:",
             f"  {ca_command(report, namespace)} > {host.removeprefix('*.')}.ca.crt",
         ]
-    if is_new and (report["issuer"] != "acme" or report.get("dns01")):
+    if is_new and (report["issuer"] != "acme" or report["dns01"]):
         lines.append(f"Point {host} at {site_check.some_addresses(report)} in DNS or /etc/hosts.")
-    if is_new and report.get("addressAdvice"):  # absent on older masters
+    if is_new and report["addressAdvice"]:
         lines.append(report["addressAdvice"])
     return "\n".join([*lines, *([""] if lines[-1] else []), report["url"]])
 

@@ -23,16 +23,13 @@ def print_problems(problems: Iterable[Problem], now: dt.datetime | None = None, 
 
 
 def print_reported_problems(response: Mapping[str, Any]) -> None:
-    """Print the problems in the cluster status or the list of masters. Older masters send them only as text."""
-    if response.get("problems"):
+    """Print the problems in the cluster status or the list of masters."""
+    if response["problems"]:
         import msgspec  # imported late, because most commands never need these
 
         from orchestr8.problems import Problem, shown
 
         print_problems(shown(msgspec.convert(response["problems"], list[Problem])), command_deps().clock.now())
-        return
-    for text in (*(response.get("alarms") or ()), *(response.get("warnings") or ())):
-        print_problem("warning", text)
 
 
 def print_problem(severity: str, text: str, *, err: bool = True) -> None:

@@ -62,7 +62,7 @@ def fetch_status(access: Access) -> SsoStatus:
 
 
 def unsupported_server(server: str) -> NotFound:
-    return NotFound(f"{server} does not support single sign-on: check the URL and its port, or upgrade the cluster")
+    return NotFound(f"{server} does not support single sign-on: check the URL and its port")
 
 
 def post(access: Access, step: str, parameters: Mapping[str, str]) -> Any:

@@ -23,7 +23,7 @@ const STATES = {
 const claimName = ({ namespace, claim }) => `${namespace}/${claim}`;
 const detail = (text) => text && h("div", { class: "muted" }, text);
 
-export const isManaged = (volume) => volume.phase === "Bound" && volume.backup?.state in STATES;
+export const isManaged = (volume) => volume.phase === "Bound" && volume.backup.state in STATES;
 
 function fileList({ count, examples }) {
   const rest = count > examples.length ? ` and ${count - examples.length} more` : "";
@@ -64,8 +64,6 @@ export async function backupSections(page, onVolumes) {
   const show = ({ volumes, error }) => {
     onVolumes(volumes);
     if (error) return fill(box, notice("warn", `The backups cannot be listed: ${error.message}`));
-    if (volumes.length && !volumes.some((each) => each.backup))
-      return fill(box, notice("warn", "The leader is too old to back up volumes: run orchestr8 upgrade"));
     const rows = volumes.filter((each) => isManaged(each) && inScope(each));
     backups.show(rows);
     fill(advice, rows.some((each) => each.backup.state === "NoTarget") && noTarget());

@@ -61,7 +61,7 @@ function urlCell(application) {
 function unavailable(error) {
   const reasons = {
     403: "You do not have permission to list applications.",
-    404: "Applications are listed once all masters have been upgraded.",
+    404: "Applications are listed once the leader has defined their kind.",
   };
   return notice("idle", reasons[error.status] ?? error.message, " See ", workloadsLink(), " instead.");
 }

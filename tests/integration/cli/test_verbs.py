@@ -15,6 +15,7 @@ from orchestr8.pki import join_tokens
 from tests import ROOT
 from tests.support.cli.api_server import status
 from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.statuses import reporting
 from tests.support.cli.verbs import DEPLOYMENTS, deployment, replica_set
 from tests.support.kubeconfigs import render_kubeconfig
 
@@ -336,6 +337,12 @@ def test_rollout_past_its_deadline_fails_and_suggests_why(cli, api):
     assert "orchestr8 why deploy/web -n default" in result.stderr
 
 
+def without_records(api, workload):
+    """Answer as a master that has no restore point and no failed revision of the workload."""
+    api.canned["GET", f"/orchestr8/v1/restore-points/default/{workload}"] = (200, {"points": [], "problems": {}})
+    api.canned["GET", f"/orchestr8/v1/revisions/default/{workload}"] = (200, {"revisions": [], "neverServed": []})
+
+
 def test_undo_restores_the_previous_template(cli, api):
     owner = api.put(f"{DEPLOYMENTS}/web", deployment())["metadata"]["uid"]
     for revision in (1, 2):
@@ -343,6 +350,7 @@ def test_undo_restores_the_previous_template(cli, api):
             f"/apis/apps/v1/namespaces/default/replicasets/web-{revision}",
             replica_set(revision, f"web:{revision}", owner),
         )
+    without_records(api, "deployments/web")
     assert cli.ok("rollout history deploy/web").splitlines()[1].split()[:2] == ["1", "web:1"]
     assert cli.ok("rollout undo deploy/web") == "deployment.apps/web rolled back to revision 1\n"
     template = api.objects[f"{DEPLOYMENTS}/web"]["spec"]["template"]
@@ -441,6 +449,7 @@ def test_stateful_set_undo_uses_the_controller_revision_template(cli, api):
                 "revision": number,
             },
         )
+    without_records(api, "statefulsets/db")
     assert cli.ok("rollout history sts/db").splitlines()[1].split()[:2] == ["1", "db:1"]
     assert cli.ok("rollout undo sts/db") == "statefulset.apps/db rolled back to revision 1\n"
     template = api.objects[f"{STATEFUL_SETS}/db"]["spec"]["template"]
@@ -460,7 +469,8 @@ def test_logs_come_from_the_pods_container(cli, api):
     assert "container=c" in api.requests[-1][1]
 
 
-def test_deployment_logs_prefix_each_line_with_its_pod(cli, api):
+def test_deployment_logs_are_read_pod_by_pod_if_the_user_may_not_merge_them(cli, api):
+    api.canned["GET", "/orchestr8/v1/logs/namespaces/default"] = (403, status(403, "Forbidden", "no"))
     api.put(f"{DEPLOYMENTS}/web", deployment())
     for number in (1, 2):
         web_pod = pod(f"web-{number}", spec={"containers": [{"name": "c"}]})
@@ -491,7 +501,7 @@ def cluster_status(**changes):
         "masters": [{"name": "m1", "address": "10.0.0.1:7443", "role": "leader", "connected": True}],
         "nodes": [{"name": "w1", "ready": True, "schedulable": True, "podCIDR": "10.70.0.0/24", "version": "v0.1.0"}],
         "pods": {"Running": 3},
-        "warnings": [],
+        **reporting(),
         **changes,
     }
 
@@ -506,7 +516,7 @@ def test_status_shows_masters_nodes_and_pods(cli, api):
 
 def test_status_works_without_a_quorum_and_warns(cli, api):
     status = cluster_status(
-        quorum=False, leader=None, ageSeconds=12.5, warnings=["no quorum: start the missing masters"]
+        quorum=False, leader=None, ageSeconds=12.5, **reporting(["no quorum: start the missing masters"])
     )
     api.canned[("GET", "/orchestr8/v1/status")] = (200, status)
     result = cli("status")

@@ -20,6 +20,8 @@ from click.testing import CliRunner, Result
 from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.cli.main import main
+from orchestr8.master.history import workload_revisions
+from orchestr8.master.history.recorder import History
 from tests.support.apiserver.kubectl import Kubectl, kubectl_for
 from tests.support.apiserver.local_api import Api
 
@@ -112,6 +114,8 @@ def difference(theirs: State, ours: State) -> str:
 @asynccontextmanager
 async def both(directory: Path) -> AsyncIterator[BothPrograms]:
     theirs, ours = Api(), Api()
+    revisions = partial(workload_revisions.answer, History(ours.store, ours.deps.clock, None))
+    object.__setattr__(ours.deps, "routes", {**ours.deps.routes, "revisions": revisions})
     for name in ("theirs", "ours"):
         (directory / name).mkdir()
     async with trio.open_nursery() as nursery:

@@ -18,7 +18,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import NOT_FOUND, TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
-from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown, Unauthenticated, Unavailable
+from orchestr8.errors import BadRequest, OutcomeUnknown, Unauthenticated, Unavailable
 
 _POLL_SECONDS = 0.5
 _DAY_SECONDS = 86_400
@@ -217,17 +217,12 @@ def revoke(cluster: Cluster, name: str, force: bool) -> None:
 
 
 def revoke_name(cluster: Cluster, name: str, *, force: bool = False) -> Report:
-    """Revoke the certificates of a user or of ``system:node:NAME``. Raises Conflict if the masters are too old."""
+    """Revoke the certificates of a user or of ``system:node:NAME``."""
     return _request(cluster, "POST", "/revoke", {"name": name, "force": force})
 
 
 def _request(cluster: Cluster, method: str, path: str = "", body: Report | None = None) -> Report:
-    try:
-        response: Report = cluster.api.request(method, CERTIFICATES + path, body).json()
-    except NotFound as error:
-        raise Conflict(
-            f"{cluster.api.server} runs an older version that does not support this: upgrade every host first"
-        ) from error
+    response: Report = cluster.api.request(method, CERTIFICATES + path, body).json()
     return response
 
 

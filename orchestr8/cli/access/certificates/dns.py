@@ -112,8 +112,6 @@ def set_(
         raise click.UsageError("a new domain or provider needs --provider and --secret-file")
     solvers = [solver if each is old else each for each in _solvers(settings)] + ([] if old else [solver])
     changes = {"dns01": solvers, **({"directory": acme_directory} if acme_directory else {})}
-    if not _solvers(settings):
-        _require_one_version(cluster)
     _patch_acme(cluster, settings, changes, dry_run=True)
     if not skip_check and (error := _check_solver(cluster, solver, credential)):
         raise Failure(error, "nothing was changed: correct the options and run the command again")
@@ -197,23 +195,14 @@ def _namespaces(current: list[str], allowed: tuple[str, ...], removed: tuple[str
     return [each for each in dict.fromkeys((*current, *allowed)) if each not in removed]
 
 
-def _require_one_version(cluster: Cluster) -> None:
-    """An older master would drop the DNS settings when it next updates the ClusterSettings."""
-    masters = cluster.api.get("/orchestr8/v1/status")["masters"]
-    versions = {each.get("version") or "unknown" for each in masters if each.get("version") or each.get("connected")}
-    if len(versions) > 1:
-        raise Failure(f"the masters run different versions: {', '.join(sorted(versions))}", "upgrade every master")
-
-
 def _patch_acme(cluster: Cluster, before: Document, changes: Document, *, dry_run: bool = False) -> None:
     current = cluster.api.get(_SETTINGS)  # its status may have changed during the check
     if _acme(current) != _acme(before):
         raise Conflict("someone else has changed the ACME settings: run the command again")
     metadata = {"resourceVersion": current["metadata"]["resourceVersion"]}
-    path = with_query(_SETTINGS, {"dryRun": "All" if dry_run else "", "fieldValidation": "Ignore"})
+    path = with_query(_SETTINGS, {"dryRun": "All" if dry_run else ""})
     patch = {"metadata": metadata, "spec": {"ingress": {"acme": changes}}}
-    if len(_solvers(cluster.api.request("PATCH", path, patch, content_type=MERGE).json())) < len(changes["dns01"]):
-        raise Failure("this master runs an older version without DNS challenges", "orchestr8 upgrade FILE")
+    cluster.api.request("PATCH", path, patch, content_type=MERGE)
 
 
 def _check_solver(cluster: Cluster, solver: Document, credential: str | None) -> str:

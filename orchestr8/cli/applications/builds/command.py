@@ -103,9 +103,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
         printing.show_object(response, output_format)
         return
     ready = set(cluster.api.get(f"{paths.route}/nodes")["nodes"])
-    states: dict[str, Any] = {}
-    with contextlib.suppress(NotFound):  # an older master
-        states = cluster.api.get(f"{paths.route}/states")
+    states = cluster.api.get(f"{paths.route}/states")
     rows = []
     for item in response["items"]:
         nodes = item.get("status", {}).get("nodes", ())

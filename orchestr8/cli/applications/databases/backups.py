@@ -17,10 +17,9 @@ from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.options.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.output import printing
-from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import Forbidden
 from orchestr8.util.sizes import format_size
 
 _name_argument = click.argument("name", metavar="NAME", shell_complete=complete_names("deployments"))
@@ -98,10 +97,10 @@ def restore(
 
 
 def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
-    """Describe the archive of each claim that has one. An earlier master reports none."""
+    """Describe the archive of each claim that has one."""
     described = {}
-    with suppress(NotFound, Forbidden):
-        for claim, archive in cluster.api.get(f"{DATABASES_PATH}/{namespace}").get("archives", {}).items():
+    with suppress(Forbidden):
+        for claim, archive in cluster.api.get(f"{DATABASES_PATH}/{namespace}")["archives"].items():
             if archive.get("epoch") and (ranges := archive.get("ranges")):
                 end = format_time(archive["lateSince"]) if "lateSince" in archive else "now"
                 described[claim] = f"{format_time(ranges[0][0])} to {end}{', with gaps' if ranges[1:] else ''}"
@@ -111,9 +110,4 @@ def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
 
 
 def _request(cluster: Cluster, name: str, verb: str, body: dict[str, str] | None) -> Any:
-    try:
-        return run_with_progress(cluster, f"{DATABASES_PATH}/{cluster.namespace}/{name}/{verb}", body, "restored")
-    except NotFound as error:
-        if "could not find the requested resource" not in error.message:
-            raise
-        raise Failure("the connected master is too old for this command", "run `orchestr8 upgrade`") from error
+    return run_with_progress(cluster, f"{DATABASES_PATH}/{cluster.namespace}/{name}/{verb}", body, "restored")

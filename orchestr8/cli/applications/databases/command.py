@@ -37,7 +37,7 @@ from orchestr8.cli.output.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.cli.transport.websocket import Channels
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import NotFound
 
 _NAME_ARGUMENT = click.argument("name", metavar="NAME", shell_complete=complete_names("deployments"))
 _PLURALS = ("deployments", "services", "persistentvolumeclaims", "secrets", "networkpolicies")
@@ -196,12 +196,7 @@ def upgrade(cluster: Cluster, name: str, version: int, image: str) -> None:
     """
     find_database(cluster, name)
     path = f"{DATABASES_PATH}/{cluster.namespace}/{name}/upgrade"
-    try:
-        run_with_progress(cluster, path, {"version": version, "image": image}, "")
-    except (NotFound, Forbidden) as error:
-        if DATABASES_PATH not in error.message and "could not find the requested resource" not in error.message:
-            raise
-        raise Failure("the connected master is too old to upgrade databases", "run `orchestr8 upgrade`") from error
+    run_with_progress(cluster, path, {"version": version, "image": image}, "")
 
 
 @database.command(epilog="\b\nExamples:\n  orchestr8 database delete db\n")

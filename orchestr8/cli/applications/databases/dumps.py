@@ -26,7 +26,7 @@ from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.cli.transport.websocket import STATUS, STDERR, STDIN, STDOUT, Channels
-from orchestr8.errors import BadRequest, NotFound, Unavailable
+from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.util.atomic_files import replacing
 from orchestr8.util.terminal_text import sanitized
 
@@ -80,10 +80,7 @@ class DumpTransfer:
     def _take_restore_point(self, *, must_ask: bool) -> str:
         """Return the command that goes back to the point, or "" if the volume has no snapshots."""
         namespace = self._cluster.namespace
-        try:
-            response = self._cluster.api.request("POST", f"{DATABASES_PATH}/{namespace}/{self._name}/restore-point", {})
-        except NotFound as error:
-            raise Failure("the connected master is too old to import dumps", "run `orchestr8 upgrade`") from error
+        response = self._cluster.api.request("POST", f"{DATABASES_PATH}/{namespace}/{self._name}/restore-point", {})
         if point := json.loads(response.body)["id"]:
             return f"orchestr8 rollback deploy/{self._name} -n {namespace} --with-data --to-point {point}"
         printing.print_warnings(["the volume has no snapshots, so only a backup can undo a successful import"])

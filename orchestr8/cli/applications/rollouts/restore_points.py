@@ -8,15 +8,15 @@ from orchestr8.cli.objects.inspect.history_requests import local_time
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import Forbidden
 
 
 def print_restore_points(cluster: Cluster, item: ResourceRef) -> None:
-    """Print nothing if the workload has none, the user may not see them, or the master is too old to list them."""
+    """Print nothing if the workload has none, or the user may not see them."""
     path = f"/orchestr8/v1/restore-points/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
     try:
         response = cluster.api.get(path)
-    except (NotFound, Forbidden):
+    except Forbidden:
         return
     printing.print_warnings(
         f"cannot list the snapshots of {claim}: {why}" for claim, why in response["problems"].items()

@@ -9,27 +9,17 @@ from urllib.parse import quote
 import click
 
 from orchestr8.api.workloads.revision_list import Revision
-from orchestr8.cli.objects.workloads.rollouts import no_earlier_revision, revisions_of
+from orchestr8.cli.objects.workloads.rollouts import no_earlier_revision
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
-from orchestr8.errors import Forbidden, NotFound
 
 Row = dict[str, Any]
 
 
 def fetch_revisions(cluster: Cluster, item: ResourceRef) -> list[Row]:
-    try:
-        path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
-        return list(cluster.api.get(path)["revisions"])
-    except (NotFound, Forbidden):
-        # Older masters lack this endpoint. If the workload or a permission is missing, these requests report it.
-        revisions = sorted(revisions_of(cluster, cluster.get(item)).values(), key=lambda each: -each.number)
-    printing.print_warnings(["this master runs an older version that does not record authors or health"])
-    return [
-        {"number": each.number, "isCurrent": each.is_current, "images": each.images, "changeCause": each.change_cause}
-        for each in revisions
-    ]
+    path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
+    return list(cluster.api.get(path)["revisions"])
 
 
 def print_revisions(rows: list[Row]) -> None:
@@ -38,8 +28,8 @@ def print_revisions(rows: list[Row]) -> None:
             f"{row['number']} (current)" if row["isCurrent"] else row["number"],
             _format_health(row),
             ",".join(row["images"]),
-            row.get("author") or "unknown",
-            printing.age_of(row["since"]) if row.get("since") else "unknown",
+            row["author"] or "unknown",
+            printing.age_of(row["since"]) if row["since"] else "unknown",
             row["changeCause"],
         ]
         for row in rows
@@ -47,9 +37,9 @@ def print_revisions(rows: list[Row]) -> None:
 
 
 def _format_health(row: Row) -> str:
-    if outcome := row.get("outcome"):
+    if outcome := row["outcome"]:
         return str(outcome)
-    if seconds := row.get("healthySeconds"):
+    if seconds := row["healthySeconds"]:
         return ("over " if row["isOlder"] else "") + printing.format_age(seconds)
     return "unknown" if seconds is None or row["isOlder"] else "never"
 

@@ -13,7 +13,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
-from orchestr8.errors import NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import OutcomeUnknown, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
 
@@ -33,14 +33,7 @@ def roll_back_with_data(
     """
     path = f"/orchestr8/v1/rollback/{quote(item.namespace)}/{item.resource.kind.lower()}s/{quote(item.name)}"
     command = f"orchestr8 rollback {item.text} -n {item.namespace} --with-data"
-    try:
-        plan = cluster.api.get(f"{path}?revision={revision}&point={quote(point)}")
-    except NotFound as error:
-        if "could not find the requested resource" not in error.message:
-            raise
-        raise Failure("this master is too old for --with-data", "upgrade the cluster: orchestr8 upgrade") from error
-    if point and plan.get("point") != point:
-        raise Failure("this master is too old for --to-point", "upgrade the cluster: orchestr8 upgrade")
+    plan = cluster.api.get(f"{path}?revision={revision}&point={quote(point)}")
     if check_plan is not None:
         check_plan(plan)
     for line in _describe_plan(item.text, plan):

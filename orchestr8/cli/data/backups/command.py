@@ -23,11 +23,10 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import MASTERS_PATH, Cluster
-from orchestr8.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import Conflict, OutcomeUnknown, Unavailable
 from orchestr8.util import atomic_files
 
 _PATH = "/orchestr8/v1/backups"
-_NO_SUCH_ROUTE = "the server could not find the requested resource"
 _CHUNK_BYTES = 2 << 20
 _key_option = click.option(
     "--recovery-key-file",
@@ -190,10 +189,6 @@ def _volume_changes(cluster: Cluster, path: str, body: dict[str, str]) -> list[s
         return list(run_operation(cluster, f"{path}/volumes", body))
     except OutcomeUnknown as error:
         raise Unavailable(f"{error.message}; nothing was changed") from error
-    except NotFound as error:
-        if error.message != _NO_SUCH_ROUTE:
-            raise
-        return ["the connected master is too old to say which volumes this restore affects"]
 
 
 def _connect_to_holder(cluster: Cluster, name: str) -> None:

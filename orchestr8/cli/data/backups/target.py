@@ -22,11 +22,9 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import NOT_FOUND, Failure, reporting_errors
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import NotFound
 from orchestr8.release import tree
 
 _PATH = "/orchestr8/v1/backups/target"
-_TOO_OLD = "the connected master is too old to have a backup target"
 
 
 @click.group(
@@ -60,12 +58,9 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
 
     address = normalize_address(address)
     params: dict[str, Any] = {"address": address, "secret": secret, "namespace": cluster.namespace}
-    if take_over:  # older masters reject the field
+    if take_over:  # 0.3.0 masters reject the field
         params["takeOver"] = True
-    try:
-        done = run_operation(cluster, f"{_PATH}/set", params)
-    except NotFound as error:
-        raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error
+    done = run_operation(cluster, f"{_PATH}/set", params)
     echo(f"backup target set to {address}")
     if done.get("ownership") == "pending":
         echo("Backups start in about three minutes, once the last owner has stopped: orchestr8 backup target show")
@@ -88,7 +83,7 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
     """Show the target and whether the cluster state is there."""
-    response = _request(cluster, "GET", _PATH)
+    response = cluster.api.get(_PATH)
     if output_format:
         printing.show_object(response, output_format)
         return
@@ -115,7 +110,7 @@ def show(cluster: Cluster, output_format: str | None) -> None:
 @with_cluster
 def remove(cluster: Cluster) -> None:
     """Stop backing up to the target. Nothing in it is deleted."""
-    removed = _request(cluster, "POST", f"{_PATH}/remove")
+    removed = cluster.api.request("POST", f"{_PATH}/remove").json()
     echo(f"backup target removed; the backups in {removed['address']} were kept, and no new ones are created")
 
 
@@ -188,10 +183,3 @@ def restic(words: tuple[str, ...]) -> None:
         os.execv(program, [program, *words])
     except OSError as error:
         raise Failure(f"{program}: {error.strerror}") from error
-
-
-def _request(cluster: Cluster, method: str, path: str) -> Any:
-    try:
-        return cluster.api.request(method, path).json()
-    except NotFound as error:
-        raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error

@@ -98,7 +98,7 @@ def note_left_out(result: dict[str, Any]) -> None:
 
 
 def _files(result: dict[str, Any], field: str) -> FileNotes:
-    return msgspec.convert(result.get(field, {}), FileNotes)  # earlier releases do not send these fields
+    return msgspec.convert(result.get(field, {}), FileNotes)  # a result omits the notes that do not apply to it
 
 
 def _has_target(cluster: Cluster) -> bool:

@@ -11,10 +11,8 @@ from orchestr8.cli.data.volumes.common import VOLUMES_PATH
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
-from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import NotFound
 
 _CLASSES_PATH = "/apis/storage.k8s.io/v1/storageclasses"
 _EXPORT = re.compile(r"(?:\[(?P<ipv6>[^]]+)\]|(?P<host>[^:/]+)):(?P<path>/(?!/).*)")
@@ -54,10 +52,7 @@ def add(cluster: Cluster, name: str, address: str, options: tuple[str, ...]) -> 
         "allowVolumeExpansion": True,
     }
     cluster.api.request("POST", f"{_CLASSES_PATH}?dryRun=All", storage_class)
-    try:
-        result = run_with_progress(cluster, f"{VOLUMES_PATH}/check-export", {**export, "options": options}, "written")
-    except NotFound as error:
-        raise Failure("this master is too old for NFS classes", "upgrade the cluster: orchestr8 upgrade") from error
+    result = run_with_progress(cluster, f"{VOLUMES_PATH}/check-export", {**export, "options": options}, "written")
     cluster.api.request("POST", _CLASSES_PATH, storage_class)
     printing.print_warnings(
         f"pods on node {node} cannot use the class: {why}" for node, why in result["failures"].items()

@@ -88,7 +88,7 @@ def _row(entry: dict[str, Any], has_replicated: bool) -> Iterator[str]:
         yield from _replication_cells(entry.get("replication"))
     yield entry["storageClass"] or "-"
     yield entry["policy"]
-    yield _backup_cell(entry.get("backup"))
+    yield _backup_cell(entry["backup"])
     yield ",".join(entry["pods"]) or "-"
     yield entry["volume"]
 
@@ -109,12 +109,12 @@ def _replication_warnings(entries: list[dict[str, Any]]) -> Iterator[str]:
         name = f"{entry['namespace']}/{entry['claim']}" if entry["claim"] else entry["volume"]
         if replication["state"] != "Protected" and replication["message"]:
             yield f"{name} is {replication['state']}: {replication['message']}"
-        yield from (f"{name}: {each}" for each in replication.get("warnings", ()))  # released masters send none
+        yield from (f"{name}: {each}" for each in replication["warnings"])
 
 
-def _backup_cell(health: dict[str, Any] | None) -> str:
-    """Return the age of the last backup, and its state unless all is well. Released masters send no ``health``."""
-    if not health or health["state"] == "Unmanaged":
+def _backup_cell(health: dict[str, Any]) -> str:
+    """Return the age of the last backup, and its state unless all is well."""
+    if health["state"] == "Unmanaged":
         return "-"
     age = f"{printing.age_of(health['last']['at'])} ago" if health.get("last") else "none"
     return age if health["state"] in ("Ok", "NoTarget") else f"{age} ({health['state']})"

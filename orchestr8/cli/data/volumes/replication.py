@@ -17,7 +17,6 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import NotFound
 
 
 @click.command(
@@ -39,7 +38,7 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
     of one host would still leave a pod down.
     """
     plan = _request(cluster, claim, "protect", {"dryRun": True})
-    warnings = plan.get("warnings", [])  # released masters send none
+    warnings = plan["warnings"]
     printing.print_warnings(f"{claim}: {each}" for each in warnings)
     if plan["state"] == "Protected":
         echo(f"{claim} is already protected, with copies on {plan['node']} and {plan['secondary']}")
@@ -61,7 +60,7 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
         return
     echo("waiting for the second copy; it is still built if you press Ctrl-C", err=True)
     done = _request(cluster, claim, "protect", {})
-    printing.print_warnings(f"{claim}: {each}" for each in done.get("warnings", []) if each not in warnings)
+    printing.print_warnings(f"{claim}: {each}" for each in done["warnings"] if each not in warnings)
     echo(f"protected {claim}, with copies on {done['node']} and {done['secondary']}")
 
 
@@ -161,14 +160,7 @@ def describe_loss(plan: dict[str, Any]) -> str:
 
 
 def _request(cluster: Cluster, claim: str, verb: str, body: dict[str, Any]) -> Any:
-    try:
-        return run_with_progress(cluster, claim_path(cluster, claim, verb), body, "copied")
-    except NotFound as error:
-        if "persistentvolumeclaim" in error.message:
-            raise
-        raise Failure(
-            "this master is too old to replicate volumes", "upgrade the cluster: orchestr8 upgrade"
-        ) from error
+    return run_with_progress(cluster, claim_path(cluster, claim, verb), body, "copied")
 
 
 def _describe_restarts(plan: dict[str, Any]) -> list[str]:

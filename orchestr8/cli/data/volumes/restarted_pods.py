@@ -61,7 +61,7 @@ def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Fail
             cluster.clock.sleep(_POLL_SECONDS)
     try:
         run_with_progress(cluster, claim_path(cluster, claim, "await-rules"), None, "")
-    except (Failure, Orchestr8Error):  # an older master cannot ask the nodes
+    except (Failure, Orchestr8Error):  # the nodes could not be asked, so allow them the longest time
         cluster.clock.sleep(limits.RULES_SILENCE_SECONDS)
     return None
 

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import click
 
 from orchestr8.cli.data.volumes.backups import note_left_out, warn_of_damage
-from orchestr8.cli.data.volumes.common import CLAIM_ARGUMENT, IDLE_TIMEOUT_SECONDS, claim_path, note_new_class
+from orchestr8.cli.data.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class
 from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.options.arguments import yes_option
@@ -21,7 +21,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.failures import from_status
-from orchestr8.errors import NotFound, Unavailable
+from orchestr8.errors import Unavailable
 from orchestr8.util.sizes import format_size
 
 _DATA_IS_LOST = "The current data will be lost."
@@ -70,20 +70,20 @@ def restore(
             f"orchestr8 volume restore {claim} {shlex.quote(source)} -n {cluster.namespace}"
         )
     path = claim_path(cluster, claim, "restore")
-    origin = {}  # a released master rejects the field
+    source_claim = ""
     if source and "/" in source:
-        origin["sourceClaim"], _, source = source.partition(":")
-    body = {"source": source or "latest", "node": node, **origin}
+        source_claim, _, source = source.partition(":")
+    body = {"source": source or "latest", "node": node, "sourceClaim": source_claim}
     plan = run_with_progress(cluster, path, {**body, "dryRun": True}, "restored")
     kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
     described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
     if plan.get("sizeBytes") is not None:
         described += f", {format_size(plan['sizeBytes'])}"
-    if origin:
-        described += f", of claim {origin['sourceClaim']}"
+    if source_claim:
+        described += f", of claim {source_claim}"
     if plan.get("isOfEarlierNamespace"):
         described += " (from an earlier namespace of this name, which may have had other users)"
-    elif plan["isOfEarlierVolume"] and not origin:
+    elif plan["isOfEarlierVolume"] and not source_claim:
         described += " (from an earlier claim of this name)"
     warn_of_damage(plan, plan["source"])
     if plan.get("note"):
@@ -120,18 +120,14 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
 
     archive = LocalArchive(file)
-    path, consequences, plan = claim_path(cluster, claim, "restore"), _DATA_IS_LOST, {}
-    try:
-        plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
-        node, consequences = plan["node"], _consequences(plan)
-    except NotFound:  # a released master has no dry run, and it would ignore --to
-        if node:
-            raise
+    path = claim_path(cluster, claim, "restore")
+    plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
+    node, consequences = plan["node"], _consequences(plan)
     if not yes:
         confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
     path += f"?{urlencode({'node': node, 'stopPods': 'true', 'size': archive.size_bytes})}"
     statuses: list[bytes] = []
-    results: list[bytes] = []  # a released master sends none
+    results: list[bytes] = []
     size, sent = archive.size_bytes, 0
 
     with Channels(cluster.api, path) as channels, printing.ProgressLine() as progress:
@@ -156,7 +152,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     if status.get("status") != "Success":
         raise from_status(status)
     echo(f"restored {claim} from {file}")
-    note_left_out(json.loads(b"".join(results) or b"{}"))
+    note_left_out(json.loads(b"".join(results)))
     _announce_rebuild(plan)
 
 
@@ -196,13 +192,10 @@ def move(
     """
     if not node and not storage_class and not convert:
         raise click.UsageError("give --to, --class or both, or --convert")
-    # A released master rejects fields that it does not know, so send only those that are set.
-    options = {"node": node, "storageClass": storage_class, "stopPods": stop_pods}
-    body = {key: value for key, value in options.items() if value}
-    # A released master reports progress only while data flows.
+    body = {"node": node or "", "storageClass": storage_class or "", "stopPods": stop_pods}
     path = claim_path(cluster, claim, "move")
     with waiting_for_pods(cluster, claim, wait_seconds if stop_pods else 0):
-        result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
+        result = run_with_progress(cluster, path, body, "copied")
         in_class = f" in class {storage_class}" if storage_class else ""
         done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
         echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
@@ -217,5 +210,5 @@ def move(
 
 
 def _announce_rebuild(result: dict[str, Any]) -> None:
-    if result.get("isReplicated"):  # a released master does not send the field
+    if result["isReplicated"]:
         echo(_REBUILD_NOTE, err=True)

@@ -36,10 +36,6 @@ def show_deleted(cluster: Cluster, output_format: str | None) -> None:
         printing.TextTable(titles).show([_row(item) for item in items])
     else:
         echo("No deleted volume data found.", err=True)
-    printing.print_warnings(
-        f"node {node} has no trash and deletes volume data at once: upgrade it"
-        for node in response["nodesWithoutTrash"]
-    )
 
 
 @click.command(
@@ -108,10 +104,7 @@ def _purge_item(cluster: Cluster, item: TrashItem) -> bool:
 
 
 def _fetch(cluster: Cluster) -> Any:
-    try:
-        response = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
-    except NotFound as error:
-        raise Failure("this master is too old to know the trash", "upgrade the cluster: orchestr8 upgrade") from error
+    response = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
     printing.print_warnings(
         f"cannot read the trash of {place if '/' in place else f'node {place}'}: {why}"
         for place, why in response["problems"].items()

@@ -147,9 +147,7 @@ def _parse_floating_address(text: str) -> str:
 
 
 def _read_settings(cluster: Cluster) -> _Settings:
-    api = cluster.api.get(_SETTINGS).get("spec", {}).get("api")
-    if api is None:
-        raise Failure(f"{cluster.api.server} runs an older version without spec.api", "upgrade every master first")
+    api = cluster.api.get(_SETTINGS)["spec"]["api"]
     return _Settings(api.get("address", ""), tuple(api.get("names") or ()), api.get("nodeSelector") or {})
 
 
@@ -220,7 +218,7 @@ def _certificate_problem(cluster: Cluster, names: Sequence[str], port: int) -> s
             except ssl.SSLCertVerificationError:
                 return (
                     f"master {master['name']} did not add {name} to its certificate: "
-                    "it runs an older version or cannot write to its disk"
+                    "it may be unable to write to its disk"
                 )
             except OSError:
                 break  # a client outside the masters' network cannot check every master

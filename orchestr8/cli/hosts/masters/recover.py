@@ -65,7 +65,6 @@ def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, con
         if own is None:
             raise ConfigError(f"{directory}/pki has no cluster CA: run this on a master, as root")
         with exclusive_state(directory):
-            _require_stopped(settings)
             written_at = last_written(directory / "raft")
             if written_at is None:
                 raise ConfigError(f"{directory}/raft contains no log: this host has no copy of the cluster state")
@@ -199,16 +198,6 @@ def _addresses(settings: MasterSettings) -> dict[str, str]:
     from orchestr8.config import own_rpc_address
 
     return {**settings.members, settings.master.name: own_rpc_address(settings)}
-
-
-def _require_stopped(settings: MasterSettings) -> None:
-    """Raise Failure if this host's master is running. Probe its port, because older masters hold no lock."""
-    if reachable_masters({settings.master.name: f"127.0.0.1:{settings.master.rpc_port}"}):
-        raise Failure(
-            f"a master is running on this host (port {settings.master.rpc_port})",
-            "systemctl stop orchestr8-master",
-            _CONFLICT,
-        )
 
 
 def _require_unreachable(lost: Mapping[str, str]) -> None:

@@ -21,7 +21,7 @@ from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed
 from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report
-from orchestr8.errors import NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.problems import CLUSTER, FAILURE, Problem, by_id, problem_json, shown
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.util.terminal_text import sanitized
@@ -88,25 +88,12 @@ def _check_this_host(roles: Sequence[str], facts: _ClusterFacts) -> DoctorReport
 
 
 def _check_all_hosts(open_cluster: Callable[[], Cluster]) -> DoctorReport:
-    """Return the report of the first master that supports it, or else fall back to checking this host."""
+    """Return a master's report. If no master responds, check only this host."""
     with contextlib.closing(open_cluster()) as cluster:
-        problem = Problem(
-            reason="NotChecked",
-            cause="the other hosts were not checked: the masters run an older version",
-            hurts=CLUSTER,
-            remedy="orchestr8 version  # then upgrade them",
-        )
-        for _ in cluster.access.servers:
-            try:
-                return msgspec.convert(cluster.api.request("POST", "/orchestr8/v1/doctor").json(), DoctorReport)
-            except NotFound:
-                cluster.api.close()
-                cluster.api.next_server()
-            except (Unavailable, OutcomeUnknown) as error:
-                problem = _unreachable_problem(error)
-                break
-    facts = _ClusterFacts() if problem.severity == FAILURE else _fetch_status(open_cluster)
-    facts = msgspec.structs.replace(facts, problems=[problem, *facts.problems])
+        try:
+            return msgspec.convert(cluster.api.request("POST", "/orchestr8/v1/doctor").json(), DoctorReport)
+        except (Unavailable, OutcomeUnknown) as error:
+            facts = _ClusterFacts([_unreachable_problem(error)])
     return _check_this_host((), facts) if roles_here() else DoctorReport(problems=tuple(facts.problems))
 
 
@@ -120,13 +107,8 @@ def _fetch_status(open_cluster: Callable[[], Cluster]) -> _ClusterFacts:
     except _NO_CLUSTER as error:
         echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
         return _ClusterFacts()
-    masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
-    if "problems" in status:
-        problems = msgspec.convert(status["problems"], list[Problem])
-        return _ClusterFacts(problems, masters, status.get("nodesLackingDrbd", ()))
-    texts = (*status.get("alarms", ()), *status.get("warnings", ()))  # older masters report only these
-    problems = [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts]
-    return _ClusterFacts(problems, masters)
+    masters = {each["name"]: each["address"] for each in status["masters"] if each.get("id") != INVITED}
+    return _ClusterFacts(msgspec.convert(status["problems"], list[Problem]), masters, status["nodesLackingDrbd"])
 
 
 def _unreachable_problem(error: Orchestr8Error) -> Problem:

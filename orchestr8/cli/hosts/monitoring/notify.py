@@ -15,7 +15,7 @@ from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.resources import with_query
-from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.errors import BadRequest, Forbidden
 
 _PATH = "/orchestr8/v1/notifications"
 _CLUSTER_NAMESPACE = "kube-system"
@@ -146,7 +146,7 @@ def test(cluster: Cluster, name: str) -> None:
             "fix the receiving server, or remove the channel and add it again",
         )
     echo(f"master {response['master']} sent a test message to channel {name}")
-    if note := response.get("note"):  # absent on older masters
+    if note := response["note"]:
         echo(note, err=True)
 
 
@@ -173,16 +173,11 @@ def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
         if cluster.explicit_namespace:
             raise
         raise Forbidden(f"{error.message}; for the channels of one namespace, add -n NAMESPACE") from error
-    except NotFound as error:
-        if "could not find the requested resource" not in error.message:
-            raise
-        feature = "log lines in alerts" if path.endswith("/logs") else "notifications"
-        raise Failure(f"this master runs an older version without {feature}", "orchestr8 upgrade FILE") from error
 
 
 def _row(channel: dict[str, Any]) -> list[str]:
     age = f"{printing.age_of(channel['sentAt'])} ago" if channel["sentAt"] else "never"
     state = ": ".join(filter(None, (channel["state"], channel["error"])))
-    if why := channel.get("logsError"):  # absent on older masters
+    if why := channel["logsError"]:
         state += f"; no log lines, because {why}"
     return [channel["namespace"], channel["name"], channel["target"], channel["hears"], age, state]

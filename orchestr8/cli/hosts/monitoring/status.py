@@ -73,9 +73,7 @@ def _fetch_status(cluster: Cluster) -> Any:
     try:
         return cluster.api.get("/orchestr8/v1/status")
     except Forbidden:
-        with contextlib.suppress(Forbidden, NotFound):  # an older master
-            return cluster.api.get(with_query("/orchestr8/v1/problems", {"namespace": cluster.explicit_namespace}))
-        raise
+        return cluster.api.get(with_query("/orchestr8/v1/problems", {"namespace": cluster.explicit_namespace}))
 
 
 def _is_partial(response: dict[str, Any]) -> bool:
@@ -106,7 +104,7 @@ def _show(response: dict[str, Any]) -> None:
     if _is_partial(response):
         _show_visible_problems(response)
         return
-    alarms, warnings = response.get("alarms") or [], response.get("warnings") or []
+    alarms, warnings = response["alarms"], response["warnings"]
     if response.get("quorum"):
         state = styled("healthy", "green") if not warnings else styled("working", "yellow")
         if alarms:

@@ -222,7 +222,7 @@ class Hosts:
         echo(f"{host}: runs {version}")
 
     def _wait_until_healthy(self, host: ObservedHost, version: str) -> None:
-        if "master" in host.roles:  # 0.1.0 masters do not report each other's versions
+        if "master" in host.roles:  # ask the restarted master itself, which is the first to know its version
             self._master, self._kubeconfig = host, ""
         deadline = time.monotonic() + _HEALTHY_SECONDS
         while True:

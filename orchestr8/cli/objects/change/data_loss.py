@@ -14,7 +14,7 @@ from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import describe_doubt, read_backup_status
 from orchestr8.api.storage.host_directory import host_directory_of
-from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
+from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import PersistentVolume
@@ -31,8 +31,8 @@ def describe_backup(at: dt.datetime | None) -> str:
     return "it has NO backup" if at is None else f"its last backup is from {at.astimezone(dt.UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[str]]) -> str:
-    """Return what happens to a deleted volume's data. ``features`` holds each node's features by hostname."""
+def describe_deletion(volume: PersistentVolume, hostnames: Collection[str]) -> str:
+    """Return what happens to a deleted volume's data. ``hostnames`` are those of the cluster's nodes."""
     node = storage.node_of(volume)
     if (directory := host_directory_of(volume)) is not None:
         return f"stays in {directory.path} on node {node}"
@@ -44,15 +44,13 @@ def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[s
         return "may be deleted permanently by its storage system"
     if (record := read_replication(volume)) is not None and record.secondary:
         second = f"its second copy goes to the trash of node {record.secondary}, or stays on its disk if it is down"
-        return f"{_describe_deletion_on(node, features)}; {second}"
-    return _describe_deletion_on(node, features)
+        return f"{_describe_deletion_on(node, hostnames)}; {second}"
+    return _describe_deletion_on(node, hostnames)
 
 
-def _describe_deletion_on(node: str, features: dict[str, Collection[str]]) -> str:
-    if node not in features:
+def _describe_deletion_on(node: str, hostnames: Collection[str]) -> str:
+    if node not in hostnames:
         return f"stays on the disk of {node}, which is no longer in the cluster"
-    if TRASH_FEATURE not in features[node]:
-        return f"is deleted PERMANENTLY, because the worker on {node} is too old to have a trash"
     return f"goes to the trash of node {node} (see `orchestr8 volume list --deleted`)"
 
 
@@ -67,7 +65,7 @@ def announce_deletion(cluster: Cluster, items: Collection[ResourceRef]) -> None:
         return
     try:
         volumes = _list_volumes(cluster, lambda each: each.metadata.name in names or _claim_of(each) in claims)
-        features = _features_by_hostname(cluster)
+        hostnames = set(map(hostname_of, cluster.list(cluster.find("nodes"), None)))
     except Orchestr8Error as error:
         for label in sorted((*("/".join(key) for key in claims), *names)):
             _say(f"this may delete the data of {label}; cannot check for a backup: {error.message}")
@@ -75,7 +73,7 @@ def announce_deletion(cluster: Cluster, items: Collection[ResourceRef]) -> None:
     for volume in volumes:
         is_held = volume.status.phase == "Bound" and _claim_of(volume) not in claims
         when = " once its claim is deleted" if is_held else ""
-        _say(f"the data of {_label(volume)} {describe_deletion(volume, features)}{when}; {_backup_of(volume)}")
+        _say(f"the data of {_label(volume)} {describe_deletion(volume, hostnames)}{when}; {_backup_of(volume)}")
 
 
 def announce_scale_down(cluster: Cluster, item: ResourceRef, replicas: int) -> None:
@@ -146,13 +144,6 @@ def _list_volumes(cluster: Cluster, is_wanted: Callable[[PersistentVolume], bool
     documents = cluster.list(cluster.find("persistentvolumes"), None)
     volumes = (codec.from_builtins(_VOLUME, each) for each in documents)
     return [each for each in volumes if is_wanted(each) and each.metadata.deletion_timestamp is None]
-
-
-def _features_by_hostname(cluster: Cluster) -> dict[str, Collection[str]]:
-    return {
-        hostname_of(node): node.get("status", {}).get("declaredFeatures") or ()
-        for node in cluster.list(cluster.find("nodes"), None)
-    }
 
 
 def hostname_of(node: dict[str, Any]) -> str:

@@ -7,16 +7,16 @@ from urllib.parse import quote
 
 from orchestr8.cli.output import printing
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
+from orchestr8.errors import Forbidden, Orchestr8Error
 
 Place = dict[str, Any]  # an EarlierData of master/storage/health/deleted_claims.py
 
 
 def find_earlier_data(cluster: Cluster, claim: str, *, with_backups: bool = True) -> list[Place]:
-    """Return the places, the most complete data first. An older master finds none."""
+    """Return the places, the most complete data first. A user who may not search finds none."""
     try:
         search = cluster.api.get(_path(cluster.namespace, claim) + ("" if with_backups else "?backups=false"))
-    except (NotFound, Forbidden):
+    except Forbidden:
         return []
     if search["unread"]:
         unread = " or ".join(search["unread"])

@@ -20,7 +20,7 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds, split_lines
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.client.resources import with_query
-from orchestr8.errors import BadRequest, Forbidden, NotFound, OlderMasters, Orchestr8Error
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import program_output
 
 MAX_LOG_STREAMS = 20
@@ -123,9 +123,8 @@ def logs(
         request = {**query, **search, **choice, "container": container or of, "allContainers": all_containers}
         request["stay"] = options["follow"] and "selector" in choice and _is_application(cluster, what or "")
         marked = prefix or len(sources) > 1 or (options["deleted"] and "pod" not in choice)
-        if (
-            failed := _print_merged_stream(cluster, request, query, None if search or not pods else sources, marked)
-        ) is not None:
+        failed = _print_merged_stream(cluster, request, is_search=bool(search) or not pods, marked=marked)
+        if failed is not None:
             if failed and not ignore_errors:
                 raise SystemExit(failed[0].exit_code)
             return
@@ -199,46 +198,27 @@ def _select_pods(
 
 
 def _print_merged_stream(
-    cluster: Cluster,
-    request: dict[str, Any],
-    query: dict[str, Any],
-    sources: list[tuple[Pod, str]] | None,
-    marked: bool,
+    cluster: Cluster, request: dict[str, Any], *, is_search: bool, marked: bool
 ) -> list[Failure] | None:
     """Print the stream that a master merges, and return the failures.
 
-    ``sources`` is given if reading each container's log separately would work too. In that case, pods on older workers
-    are read separately, and None is returned if the master is too old or the user may only read specific pods.
+    Return None if the user may only read specific pods, whose logs the caller can read separately. A search cannot be
+    done that way.
     """
     events = open_merged(cluster, request)
     try:
         first = list(itertools.islice(events, 1))
-    except (NotFound, Forbidden) as error:
-        if sources is not None:
-            return None
-        if isinstance(error, NotFound) and '" not found' not in error.message:
-            raise OlderMasters(
-                "this master runs an older version that cannot search logs: see `orchestr8 upgrade`"
-            ) from error
-        raise
-    failed: list[Failure] = []
-    threads: list[threading.Thread] = []
-
-    def read_older_node(node: str) -> None:
-        echo(f"node {node} runs an older version, so its lines may be out of order", err=True)
-        named = [(pod["metadata"]["name"], name) for pod, name in sources or () if pod["spec"].get("nodeName") == node]
-        threads.extend(_start_printing(cluster, named, query, failed, marked=marked))
-
-    merged_failures = print_merged(
+    except Forbidden:
+        if is_search:
+            raise
+        return None
+    return print_merged(
         itertools.chain(first, events),
         prefix=marked,
-        timestamps=query["timestamps"],
-        limit_bytes=query["limitBytes"],
-        read_older_node=None if sources is None else read_older_node,
+        timestamps=request["timestamps"],
+        limit_bytes=request["limitBytes"],
+        is_search=is_search,
     )
-    for thread in threads:
-        thread.join()
-    return merged_failures + failed
 
 
 def _containers(pod: dict[str, Any], chosen: str | None, all_containers: bool) -> list[str]:
@@ -281,19 +261,11 @@ def print_all(
 ) -> None:
     """Print several logs concurrently, each over its own connection. A failure does not stop the others."""
     failed: list[Failure] = []
-    for thread in _start_printing(cluster, sources, query, failed, marked=True):
-        thread.join()
-    if failed and not ignore_errors:
-        raise SystemExit(failed[0].exit_code)
 
-
-def _start_printing(
-    cluster: Cluster, sources: list[tuple[str, str]], query: dict[str, Any], failed: list[Failure], *, marked: bool
-) -> list[threading.Thread]:
     def print_source(source: tuple[str, str]) -> None:
         api = cluster.new_api_client()
         try:
-            _print_log(cluster, api, source, query, _line_prefix(source) if marked else "")
+            _print_log(cluster, api, source, query, _line_prefix(source))
         except Orchestr8Error as error:
             failed.append(failure(error, where="/".join(source)))
             failed[-1].show()
@@ -303,4 +275,7 @@ def _start_printing(
     threads = [threading.Thread(target=print_source, args=(source,), daemon=True) for source in sources]
     for thread in threads:
         thread.start()
-    return threads
+    for thread in threads:
+        thread.join()
+    if failed and not ignore_errors:
+        raise SystemExit(failed[0].exit_code)

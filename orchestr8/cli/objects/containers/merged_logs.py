@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from orchestr8 import errors
@@ -29,11 +29,11 @@ def print_merged(
     prefix: bool,
     timestamps: bool,
     limit_bytes: int | None,
-    read_older_node: Callable[[str], None] | None,
+    is_search: bool,
 ) -> list[Failure]:
     """Print the log lines and any failures, and return the failures. Prefix lines once a second container appears.
 
-    ``read_older_node`` handles a node whose worker is too old to merge logs. Without it, such a node is a failure.
+    ``is_search`` means that the master chooses the pods. It is then a failure if it finds none.
     """
     out, left_bytes = program_output(sys.stdout), limit_bytes
     first_source: tuple[str, str] | None = None
@@ -50,14 +50,12 @@ def print_merged(
         elif event["type"] == "source":
             first_source = first_source or (event["pod"], event["container"])
             prefix = prefix or first_source != (event["pod"], event["container"])
-        elif event["type"] == "note" and event["code"] == errors.OlderWorker.code and read_older_node is not None:
-            read_older_node(event["node"])
         elif event["type"] == "note" and event["code"]:
             failed.append(failure(errors.from_code(event["code"], event["message"])))
             failed[-1].show()
         elif event["type"] == "note":
             echo(event["message"], err=True)
-    if not (first_source or failed or read_older_node):
+    if is_search and not (first_source or failed):
         message = "no pod with logs was found; --deleted includes deleted pods, by default for 7 days"
         failed.append(Failure(message, exit_code=NOT_FOUND))
         failed[-1].show()

@@ -9,11 +9,10 @@ from typing import Any
 from orchestr8.cli.output import printing
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.client.resources import with_query
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest
 
 Document = dict[str, Any]
 _PAGE_SIZE = 1_000
-_UNKNOWN_PATH = "the server could not find the requested resource"
 
 
 def one_object(cluster: Cluster, words: Sequence[str]) -> ResourceRef:
@@ -39,12 +38,7 @@ def request_history(
             "namespace": cluster.namespace if item.resource.namespaced else "",
             "name": item.name,
         }
-    try:
-        response: Document = cluster.api.request(method, with_query(f"/orchestr8/v1/{route}", query), None).json()
-    except NotFound as error:
-        if error.message != _UNKNOWN_PATH:
-            raise
-        raise NotFound(f"{cluster.api.server} runs an older version that does not support this: upgrade it") from error
+    response: Document = cluster.api.request(method, with_query(f"/orchestr8/v1/{route}", query), None).json()
     return response
 
 

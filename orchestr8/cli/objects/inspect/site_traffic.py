@@ -10,7 +10,7 @@ from orchestr8.cli.objects.inspect.usage_history import history_query, sparkline
 from orchestr8.cli.output import printing
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.resources import with_query
-from orchestr8.errors import NotFound, OlderMasters
+from orchestr8.errors import NotFound
 
 _RECENT_MINUTES = 5
 _DEPLOY_MARK = "^"
@@ -22,10 +22,7 @@ def print_sites(cluster: Cluster, host: str | None, since: str | None, *, everyw
     """Print graphs of the period ``since``, or else the figures of the last minutes."""
     path = "/orchestr8/v1/traffic" if everywhere else f"/orchestr8/v1/traffic/{cluster.namespace}"
     query = history_query(since) if since else {"minutes": _RECENT_MINUTES}
-    try:
-        response = cluster.api.get(with_query(path, query))
-    except NotFound as error:
-        raise OlderMasters("this master runs an older version without site figures: see `orchestr8 upgrade`") from error
+    response = cluster.api.get(with_query(path, query))
     printing.print_warnings([f"the figures are incomplete: {reason}" for reason in response["missing"]])
     items = [each for each in response["items"] if not host or each["host"] == host.lower()]
     if not items:

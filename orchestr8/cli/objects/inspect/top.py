@@ -225,7 +225,7 @@ def node_lines(cluster: Cluster, name: str, pods: Iterable[Mapping[str, Any]]) -
     """Return lines for `describe` that compare the pods' requests and the node's usage with its capacity."""
     try:
         usages = node_usages(cluster, {"fieldSelector": f"metadata.name={name}"})
-    except Orchestr8Error:  # older masters do not serve metrics
+    except Orchestr8Error:  # the user may not read metrics, or they are unavailable
         return []
     requests = [
         parse_usage((container.get("resources") or {}).get("requests") or {})

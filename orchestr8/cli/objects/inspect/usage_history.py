@@ -11,7 +11,6 @@ from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import terminal_width
 from orchestr8.cli.transport.cluster import Cluster, duration_seconds
 from orchestr8.client.resources import with_query
-from orchestr8.errors import NotFound, OlderMasters
 
 _BARS = "▁▂▃▄▅▆▇█"
 _UNKNOWN = "·"
@@ -33,14 +32,7 @@ def history_query(since: str) -> dict[str, int]:
 def fetch_history(cluster: Cluster, path: str, since: str, selector: str | None) -> list[Mapping[str, Any]]:
     """Fetch the items of /orchestr8/v1/usage/``path``."""
     query = {**history_query(since), "labelSelector": selector}
-    try:
-        return list(cluster.api.get(with_query(f"/orchestr8/v1/usage/{path}", query))["items"])
-    except NotFound as error:
-        if error.message.startswith(('nodes "', 'pods "')):
-            raise
-        raise OlderMasters(
-            "this master runs an older version without usage history: see `orchestr8 upgrade`"
-        ) from error
+    return list(cluster.api.get(with_query(f"/orchestr8/v1/usage/{path}", query))["items"])
 
 
 def sparkline(values: Sequence[float | None]) -> str:

@@ -82,12 +82,7 @@ def why(cluster: Cluster, what: str, output_format: str | None) -> None:
 def _fetch(cluster: Cluster, plural: str, name: str) -> Any:
     target = quote(name) if plural == _PODS else f"{plural}/{quote(name)}"
     namespace = name if plural == "namespaces" else cluster.namespace
-    try:
-        return cluster.api.get(f"/orchestr8/v1/why/{quote(namespace)}/{target}")
-    except NotFound as error:
-        if plural == _PODS or f'"{name}"' in error.message:
-            raise
-        raise BadRequest(f"this master is too old to explain {plural}: upgrade it, or name a pod instead") from error
+    return cluster.api.get(f"/orchestr8/v1/why/{quote(namespace)}/{target}")
 
 
 def _fetch_by_name(cluster: Cluster, name: str) -> Any:
@@ -95,7 +90,7 @@ def _fetch_by_name(cluster: Cluster, name: str) -> Any:
         return _fetch(cluster, _PODS, name)
     except NotFound:
         for plural in _WORKLOADS:
-            with contextlib.suppress(NotFound, Forbidden, BadRequest):
+            with contextlib.suppress(NotFound, Forbidden):
                 return _fetch(cluster, plural, name)
         raise
 

@@ -16,7 +16,7 @@ from orchestr8.cli.output.operation_output import OutputPrinter
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, split_lines
 from orchestr8.client.failures import from_status
-from orchestr8.errors import NotFound, OutcomeUnknown, TooManyRequests, Unavailable
+from orchestr8.errors import OutcomeUnknown, TooManyRequests, Unavailable
 from orchestr8.util.sizes import format_size
 from orchestr8.util.terminal_text import sanitized
 
@@ -85,9 +85,8 @@ class _Follower:
         while True:
             try:
                 return self._read(progress, path, body, silent_seconds)
-            except (Unavailable, OutcomeUnknown, TooManyRequests, NotFound) as error:
-                # A master of an earlier release lacks the route, but another master may have it.
-                if not self.name or (isinstance(error, NotFound) and self.name in error.message):
+            except (Unavailable, OutcomeUnknown, TooManyRequests) as error:
+                if not self.name:
                     raise
                 self._failures += 1
                 if self._failures * _RECONNECT_SECONDS > self._reconnect_seconds:

@@ -105,7 +105,7 @@ def not_found(cluster: Cluster, item: ResourceRef, error: NotFound) -> Failure:
 
 
 def list_applications(cluster: Cluster, namespace: str | None) -> list[LiveApplication]:
-    """Return nothing if the user may not list them, or if the leader is too old to have defined the kind."""
+    """Return nothing if the user may not list them, or if the first leader has not yet defined the kind."""
     with contextlib.suppress(Forbidden, NotFound):
         return [LiveApplication.parse(each) for each in cluster.list(APPLICATIONS, namespace)]
     return []

@@ -149,11 +149,8 @@ def rollback_target(cluster: Cluster, item: ResourceRef, workload: Document, num
 
 
 def _never_served(cluster: Cluster, item: ResourceRef) -> set[int]:
-    try:
-        path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
-        return set(cluster.api.get(path).get("neverServed", ()))
-    except (NotFound, Forbidden):  # older masters lack this endpoint
-        return set()
+    path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
+    return set(cluster.api.get(path)["neverServed"])
 
 
 def warn_of_overwritten_files(cluster: Cluster, workload: Document, number: int) -> None:
@@ -216,7 +213,7 @@ class PodProblemFinder:
         try:
             problem = self._find_problem(workload)
         except Orchestr8Error:
-            # The caller's own polling reports an unreachable cluster, and older masters lack this endpoint.
+            # The caller's own polling reports an unreachable cluster, and the explanation is optional.
             return
         if problem is None or self.problem is None or problem["reason"] != self.problem["reason"]:
             self._since = now

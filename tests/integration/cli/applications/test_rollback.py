@@ -25,7 +25,7 @@ async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch)
         await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
         before = left_by(two.ours)
         script = await two.cli("rollback", "deploy/web")
-        assert script.exit_code == 2 and "--to-revision 2" in script.stderr and "older version" in script.stderr
+        assert script.exit_code == 2 and "--to-revision 2" in script.stderr
         assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
         assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
         assert "available revisions: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr

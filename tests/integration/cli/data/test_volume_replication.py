@@ -18,10 +18,8 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Toleration
 from orchestr8.api.storage import volume as storage
 from orchestr8.cli.main import main
-from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.problems import Problem, RecentStatus, by_id
 from tests.support.apiserver.kubectl import kubectl_for
-from tests.support.cli.api_server import status
 from tests.support.volumes.protectable import ProtectableClaim, node
 from tests.support.volumes.replicated_states import in_state
 
@@ -147,9 +145,3 @@ async def test_list_shows_state_and_copies_only_if_a_volume_is_replicated(tmp_pa
         titles, row = (" ".join(line.split()) for line in listed.stdout.splitlines()[:2])
         assert "STATUS STATE COPIES CLASS" in titles and "Bound Rebuilding w1*, w2 (40%) disk" in row
         assert "default/data is Rebuilding: copying the data" in listed.stderr
-
-
-def test_a_master_without_the_route_is_reported_as_too_old(cli, api):
-    not_found = status(404, "NotFound", NO_SUCH_RESOURCE)
-    api.canned["POST", "/orchestr8/v1/volumes/default/data/protect"] = (404, not_found)
-    assert "too old to replicate volumes" in cli("volume protect data").stderr

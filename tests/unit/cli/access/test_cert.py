@@ -65,9 +65,3 @@ def test_kubeconfig_invalidated_by_the_rotation_is_not_a_failure(cli, api, monke
 @pytest.mark.parametrize("words", ["--finish --overlap 1h", "--overlap soon", "--timeout soon"])
 def test_invalid_options_send_no_request(cli, api, words):
     assert cli(f"cert rotate-ca {words}").exit_code == 2 and not api.requests
-
-
-def test_older_master_is_reported(cli, api):
-    api.canned[("POST", f"{PATH}/revoke")] = (404, status(404, "NotFound", "no such path"))
-    result = cli("cert revoke jo")
-    assert result.exit_code == 4 and "runs an older version" in result.stderr

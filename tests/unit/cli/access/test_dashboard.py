@@ -42,11 +42,6 @@ def test_page_link_uses_the_masters_address_instead_of_localhost(cli, monkeypatc
     assert rows[-1].startswith("In the dashboard: https://127.0.0.2:6443/ui/")
 
 
-def test_older_master_is_reported(cli):
-    cli.api.link = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
-    assert "without the dashboard: orchestr8 upgrade" in cli("dashboard").stderr
-
-
 def test_up_prints_a_link_to_a_terminal_and_the_command_to_a_log(cli, monkeypatch, capsys):
     monkeypatch.setenv("HOME", str(cli.home))
     added = MergedKubeconfig(cli.kubeconfig, "orchestr8", current_context="orchestr8")

@@ -44,6 +44,6 @@ def test_changed_ca_needs_a_fingerprint(server, tmp_path):
 
 
 @pytest.mark.parametrize(("status", "body"), [(404, b""), (401, b""), (200, b"<html>"), (200, b"[]")])
-def test_older_master_or_other_server_gets_a_clear_error(status, body):
+def test_another_kind_of_server_gets_a_clear_error(status, body):
     with serving(status, body) as server, pytest.raises(NotFound, match="does not support single sign-on"):
         establish_trust(server, fingerprint_of(SERVER_CA), [])

@@ -116,6 +116,7 @@ def test_unnamed_archive_requires_a_name(cli, api, tmp_path):
 def test_list_shows_how_many_nodes_have_each_image(cli, api):
     ready(api, "w1", "w2", "w3")
     holding(api, loaded("w1", "w2"))
+    api.canned[("GET", f"{PATH}/states")] = (200, {})
     row = cli.ok("image list").splitlines()[1].split()
     assert row[:3] == ["docker.io/library/web:1", NAME, "2/3"]
 

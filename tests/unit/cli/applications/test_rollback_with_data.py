@@ -36,11 +36,6 @@ def test_dry_run_names_the_writes_that_would_be_lost(cli):
     assert "Claim cache is not rolled back" in text
 
 
-def test_restore_point_is_refused_if_an_older_master_ignores_it(cli):
-    refused = cli("rollback deploy/web --to-point auto-1 --yes")
-    assert refused.exit_code != 0 and "too old for --to-point" in refused.output
-
-
 @pytest.mark.parametrize("command", ["rollback", "rollout undo"])
 def test_without_a_terminal_the_rollback_needs_yes(api, cli, command):
     api.canned["POST", PATH] = (200, b'{"bytes": 0}\n{"result": {"revision": 1, "undoRevision": 2}}\n')

@@ -36,7 +36,7 @@ def cluster_with(*volumes, may_list_volumes=True, stateful_set=None):
         "PersistentVolume": volumes,
         "PersistentVolumeClaim": [{"metadata": {"name": each["spec"]["claimRef"]["name"]}} for each in volumes],
         "Node": [
-            {"metadata": {"name": "new"}, "status": {"declaredFeatures": ["VolumeTrash"], "conditions": READY}},
+            {"metadata": {"name": "new"}, "status": {"conditions": READY}},
             {"metadata": {"name": "old"}},
         ],
     }
@@ -56,12 +56,12 @@ def ref(kind, name, namespace=""):
 
 
 def test_deleting_a_namespace_names_the_fate_and_backup_of_each_volume(capsys):
-    volumes = volume("a", "new", backup="2026-01-02T03:04:05Z"), volume("b", "old"), volume("c", "new", "Retain")
+    volumes = volume("a", "new", backup="2026-01-02T03:04:05Z"), volume("b", "gone"), volume("c", "new", "Retain")
     announce_deletion(cluster_with(*volumes), [ref("Namespace", "shop")])
     printed = capsys.readouterr()
-    trashed, erased, retained = printed.err.splitlines()
+    trashed, abandoned, retained = printed.err.splitlines()
     assert "shop/a goes to the trash of node new" in trashed and trashed.endswith("from 2026-01-02 03:04 UTC")
-    assert "shop/b is deleted PERMANENTLY" in erased and erased.endswith("NO backup")
+    assert "shop/b stays on the disk of gone" in abandoned and abandoned.endswith("NO backup")
     assert "shop/c is kept" in retained
     assert printed.out == ""
 

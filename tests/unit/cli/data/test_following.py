@@ -10,7 +10,7 @@ import pytest
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.printing import ProgressLine
-from orchestr8.errors import NotFound, Unavailable
+from orchestr8.errors import Unavailable
 
 LINE = {"operation": "restore-data-x", "namespace": "shop", "bytes": 0, "total": 0, "isNew": True}
 LOST = Unavailable("the connection was lost")
@@ -37,8 +37,7 @@ def restore():
 
 
 def test_operation_is_followed_through_other_masters_and_never_started_again(restore):
-    released = NotFound("the server could not find the requested resource")
-    assert restore([LINE, LOST], [released], [LINE], [{"result": 7}]) == 7
+    assert restore([LINE, LOST], [LOST], [LINE], [{"result": 7}]) == 7
     assert restore.requests == [("POST", "/restore"), *[("GET", "/orchestr8/v1/operations/shop/restore-data-x")] * 3]
 
 

@@ -1,4 +1,4 @@
-"""Tests of `orchestr8 doctor`'s output and exit codes with healthy, older or unreachable masters, or no permission."""
+"""Tests of `orchestr8 doctor`'s output and exit codes with healthy or unreachable masters, or no permission."""
 
 import json
 
@@ -12,6 +12,7 @@ from orchestr8.doctor.report import HostAnswer, doctor_report
 from tests.support import ports
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.statuses import status_response
 
 DOCTOR, STATUS = ("POST", "/orchestr8/v1/doctor"), ("GET", "/orchestr8/v1/status")
 SLOW, OFF = slow_disk("w1", 0.2), no_forwarding("w1")
@@ -60,17 +61,9 @@ def test_exit_code_reflects_the_worst_problem(cli, api, problems, exit_code, cel
 
 
 def test_doctor_and_status_describe_a_problem_identically(cli, api):
-    api.canned[STATUS] = (200, {"quorum": True, "problems": as_json([SLOW]), "warnings": [SLOW.text()]})
+    api.canned[STATUS] = (200, status_response([SLOW.text()], problems=as_json([SLOW])))
     (line,) = cli("status").stderr.splitlines()
     assert line in cli("doctor").stdout.splitlines()
-
-
-def test_older_masters_are_reported_with_their_warnings(cli, api):
-    api.canned[DOCTOR] = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
-    api.canned[STATUS] = (200, {"quorum": True, "warnings": ["m2 is away"]})
-    result = cli("doctor --all")
-    assert result.exit_code == 1
-    assert all(words in result.stdout for words in ("masters run an older version", "m2 is away", "here"))
 
 
 def test_checking_all_hosts_requires_permission(cli, api):
@@ -106,7 +99,7 @@ def test_status_of_a_large_cluster_lists_only_the_nodes_that_need_attention(cli,
         {"name": f"w{number}", "ready": number != 7, "schedulable": number != 9, "podCIDR": "", "version": ""}
         for number in range(47)
     ]
-    api.canned[STATUS] = (200, {"quorum": True, "nodes": nodes})
+    api.canned[STATUS] = (200, status_response(nodes=nodes))
     text = cli("status").stdout
     assert [line.split()[0] for line in text.splitlines() if line.startswith("w")] == ["w7", "w9"]
     assert "Nodes: 46 of 47 Ready" in text

@@ -4,6 +4,7 @@ import pytest
 
 from orchestr8.pki import join_tokens
 from tests.support.cli.api_server import status
+from tests.support.cli.statuses import reporting, status_response
 
 PATH = "/orchestr8/v1/masters"
 
@@ -21,7 +22,7 @@ LIST = {
         master("m2", "voter", lastContactSeconds=90.0, connected=False, lagEntries=120),
         master("m4", "learner", lastContactSeconds=None, lagEntries=None),
     ],
-    "warnings": ["master m2 is not there: start it"],
+    **reporting(["master m2 is not there"]),
 }
 
 
@@ -46,7 +47,7 @@ def test_list_shows_role_lag_and_last_contact(cli):
         ["m2", "10.0.0.2:7443", "voter", "120", "entries", "90s", "ago", "no", "-"],
         ["m4", "10.0.0.4:7443", "learner", "?", "?", "yes", "-"],
     ]
-    assert "warning: master m2 is not there: start it" in result.stderr
+    assert "master m2 is not there. Next: orchestr8 doctor" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -55,8 +56,6 @@ def test_list_shows_role_lag_and_last_contact(cli):
         ("grant-vote m4", "/m4/promote", {}, "master m4 is a voter"),
         ("revoke-vote m4", "/m4/demote", {"force": False}, "master m4 is a learner"),
         ("revoke-vote m4 --force", "/m4/demote", {"force": True}, "master m4 is a learner"),
-        ("promote m4", "/m4/promote", {}, "master m4 is a voter"),
-        ("demote m4 --force", "/m4/demote", {"force": True}, "master m4 is a learner"),
         ("remove m4", "/m4/remove", {"force": False}, "master m4 removed"),
         ("remove m4 --force", "/m4/remove", {"force": True}, "master m4 removed"),
         ("move m4 10.9.0.4", "/m4/move", {"address": "10.9.0.4:7443"}, "has the address 10.9.0.4:7443"),
@@ -110,7 +109,7 @@ def test_server_error_is_shown_verbatim_with_its_exit_code(cli, api, code, reaso
     ],
 )
 def test_status_check_reports_health_in_its_exit_code(cli, api, answer, exit_code):
-    api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], **answer})
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, status_response(**answer))
     assert cli("status").exit_code == 0
     assert cli("status --check").exit_code == exit_code
 
@@ -118,13 +117,13 @@ def test_status_check_reports_health_in_its_exit_code(cli, api, answer, exit_cod
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_status_marks_the_state_of_nodes_as_stale_without_a_quorum(cli, api, has_quorum):
     node = {"name": "w1", "ready": True, "schedulable": True, "podCIDR": "10.244.0.0/24", "version": "v0.3.0"}
-    api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], "quorum": has_quorum, "nodes": [node]})
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, status_response(quorum=has_quorum, nodes=[node]))
     assert ("LAST KNOWN STATUS" in cli("status").stdout) != has_quorum
 
 
 def test_status_reports_diverged_masters_as_damaged(cli, api):
     alarm = "the state of m3 differs from the majority's"
-    api.canned[("GET", "/orchestr8/v1/status")] = (200, {"masters": [], "quorum": True, "alarms": [alarm]})
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, status_response(alarms=[alarm]))
     result = cli("status --check")
     assert "Cluster damaged" in result.stdout and alarm in result.stderr
     assert result.exit_code == 11

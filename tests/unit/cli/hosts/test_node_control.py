@@ -63,14 +63,13 @@ async def test_a_host_that_cannot_reboot_stays_drained_and_is_not_uncordoned_lat
         assert REBOOTS_FROM not in hosts.nodes()[0].metadata.annotations
 
 
-@pytest.mark.parametrize(("add", "remove"), [("add-master-role", "remove-master-role"), ("promote", "demote")])
-async def test_a_host_gains_and_loses_the_master_role_and_keeps_its_pods(tmp_path, add, remove):
+async def test_a_host_gains_and_loses_the_master_role_and_keeps_its_pods(tmp_path):
     async with cluster(tmp_path) as hosts:
         for _ in range(2):
-            assert (await hosts.cli(f"node {add} w1")).stdout == "master w1 is a voter\n"
-        assert (await hosts.cli(f"node {remove} w1")).stdout == "master w1 removed\n"
-        assert (await hosts.cli(f"node {remove} w1")).stdout == "node w1 is not a master\n"
-        assert "has no worker" in (await hosts.cli(f"node {remove} m1")).stderr
+            assert (await hosts.cli("node add-master-role w1")).stdout == "master w1 is a voter\n"
+        assert (await hosts.cli("node remove-master-role w1")).stdout == "master w1 removed\n"
+        assert (await hosts.cli("node remove-master-role w1")).stdout == "node w1 is not a master\n"
+        assert "has no worker" in (await hosts.cli("node remove-master-role m1")).stderr
         assert hosts.asked == [("start-master", "w1"), ("remove master", "w1"), ("stop-master", "w1")]
         assert len(hosts.api.store.view().pods_on("w1")) == 1
 
@@ -80,7 +79,7 @@ async def test_host_with_both_roles_is_drained_and_removed(tmp_path):
         result = await hosts.cli("node remove w1")
         assert result.stdout.endswith("pod/web evicted\nmaster w1 removed\nnode w1 removed\n"), result.output
         assert hosts.asked == [("remove master", "w1"), ("stop-master", "w1", "w1"), ("stop-worker", "w1", "w1")]
-        assert [each.metadata.name for each in hosts.nodes()] == ["w2"]
+        assert ([each.metadata.name for each in hosts.nodes()], hosts.revoked) == (["w2"], ["system:node:w1"])
         assert "the only master" in (await hosts.cli("node remove m1")).stderr
         assert (await hosts.cli("node remove w1")).exit_code == 3
 

@@ -37,7 +37,6 @@ def test_errors_suggest_a_fix(cli, api):
     for answer, words in (
         ((200, {"master": "m1", "error": "it answers with the status 404"}), "m1 could not send to channel chat: it"),
         ((403, api_server.status(403, "Forbidden", "no")), "add -n NAMESPACE"),
-        ((404, api_server.status(404, "NotFound", "the server could not find the requested resource")), "upgrade"),
     ):
         api.canned[test] = answer
         result = cli("notify test chat")
@@ -46,6 +45,9 @@ def test_errors_suggest_a_fix(cli, api):
 
 
 def test_list_says_why_log_lines_stopped(cli, api):
-    older = {"namespace": "a", "name": "b", "target": "", "hears": "", "sentAt": None, "state": "Idle", "error": ""}
-    api.canned["GET", PATH] = 200, {"channels": [older, older | {"logsError": "jo has lost access"}]}
+    channel = {"namespace": "a", "name": "b", "target": "", "hears": "", "sentAt": None, "state": "Idle", "error": ""}
+    api.canned["GET", PATH] = (
+        200,
+        {"channels": [channel | {"logsError": ""}, channel | {"logsError": "jo has lost access"}]},
+    )
     assert cli("notify list").stdout.count("Idle; no log lines, because jo has lost access") == 1

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import os
-import socket
 from pathlib import Path
 
 import pytest
@@ -128,9 +127,6 @@ def test_recover_is_rejected_while_the_master_is_running(host: Host) -> None:
     with exclusive_state(host.data):
         result = host("--yes")
     assert result.exit_code == 2 and "systemctl stop orchestr8-master" in result.stderr
-    with socket.create_server(("127.0.0.1", host.port)):
-        result = host("--yes")
-    assert result.exit_code == 4 and "a master is running on this host" in result.stderr
     assert host.members() == BEFORE
 
 

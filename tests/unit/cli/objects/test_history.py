@@ -78,4 +78,3 @@ async def test_mistakes_get_clear_errors(api, cli):
     assert "no revision 99" in await cli("diff deploy/web --revision 99", code=3)
     assert "either -f FILE" in await cli("diff", code=2)
     assert await cli("history pod/none") == "No entries for pod/none in the last 7 days.\n"
-    assert "runs an older version" in await cli("audit", code=3)

@@ -1,4 +1,4 @@
-"""Tests of multi-pod `logs` and `top --history`, against the real routes and agents and against an older master."""
+"""Tests of multi-pod `logs` and `top --history`, against the real routes and agents."""
 
 from __future__ import annotations
 
@@ -45,18 +45,10 @@ async def test_logs_and_usage_history_end_to_end(tmp_path):
         assert (await cli("logs -l app=web --timestamps")).stdout.startswith("[a/main] 20")
         assert (await cli("logs nobody --deleted")).exit_code == 3
 
-        s.older.add("w1")
-        plain, search = await cli("logs -l app=web"), await cli("logs -l app=web --grep info")
-        assert (plain.exit_code, sorted(plain.stdout.splitlines())) == (0, sorted(everything.splitlines()))
-        assert "node w1 runs an older version" in plain.stderr
-        assert (search.exit_code, search.stdout) == (6, "[a/main] INFO a\n") and "older version" in search.stderr
-        assert (await cli("logs -l app=web --grep info --ignore-errors")).exit_code == 0
-
         with trio.fail_after(30):
-            while "Gi" not in (top := await cli("top nodes --since 2m")).stdout:
+            while (top := await cli("top nodes --since 2m")).stdout.count("50Gi") < 2:
                 assert top.exit_code == 0, top.output
-        _, older, known = (line.split() for line in top.stdout.splitlines())
-        assert older == ["w1", *["unknown", "-"] * 3] and "older version" in top.stderr
+        _, _, known = (line.split() for line in top.stdout.splitlines())
         assert (known[0], "█" in known[3], known[4], known[6]) == ("w2", True, "4096Mi", "50Gi")
         assert (await cli("top pods --since 25h")).exit_code == 2
 
@@ -74,13 +66,6 @@ def test_logs_waits_for_a_starting_pod_only_with_a_timeout(cli, monkeypatch):
     monkeypatch.setattr("time.sleep", ends)
     assert cli("logs web").exit_code != 0
     assert cli("logs web --pod-running-timeout 1h").stdout == "done\n"
-
-
-def test_older_master_without_search_or_history_suggests_an_upgrade(cli):
-    for line, path in (("logs web --deleted", "logs/namespaces/default"), ("top nodes --history", "usage/nodes")):
-        cli.api.canned[("GET", f"/orchestr8/v1/{path}")] = (404, b"no such path")
-        result = cli(line)
-        assert (result.exit_code, "orchestr8 upgrade" in result.stderr) == (6, True), result.output
 
 
 def test_sparkline_distinguishes_zero_from_missing_data():

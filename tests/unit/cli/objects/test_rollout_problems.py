@@ -66,7 +66,7 @@ def test_apply_waits_for_a_pod_without_a_workload(cli, api, tmp_path, status, ex
     assert result.exit_code == exit_code and text in result.stdout + result.stderr
 
 
-def test_older_masters_report_progress_without_a_cause(cli, api, stuck):
+def test_progress_has_no_cause_if_the_master_finds_no_problem(cli, api, stuck):
     api.canned[("GET", WHY)] = (200, {"text": "Bound"})
     result = cli("rollout status deploy/web --timeout 0s")
     assert result.exit_code == 7 and "0 of 3 new replicas available" in result.stderr

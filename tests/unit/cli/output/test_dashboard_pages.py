@@ -114,7 +114,6 @@ def test_write_commands_and_a_failed_status_check_print_their_url(hostile, tmp_p
 
 def test_status_works_for_a_user_limited_to_one_namespace(cli):
     cli.api.canned[("GET", "/orchestr8/v1/status")] = (403, api_server.status(403, "Forbidden", "jo may not"))
-    assert "jo may not" in cli("status").stderr  # an older master has no other list
     problem = {"reason": "Failed", "cause": "it has failed", "hurts": "pod shop/a", "remedy": "orchestr8 logs a"}
     cli.api.canned[("GET", "/orchestr8/v1/problems")] = (200, {"problems": [problem], "total": 1, "whole": False})
     result = cli("status --check")

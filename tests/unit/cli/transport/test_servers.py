@@ -12,6 +12,7 @@ from orchestr8.client.access import load
 from tests.support.cli import api_server
 from tests.support.cli.exec import ended
 from tests.support.cli.fixtures import Cli, write_kubeconfig
+from tests.support.cli.statuses import status_response
 
 PATH = "/orchestr8/v1/masters"
 STATUS = "/orchestr8/v1/status"
@@ -20,7 +21,7 @@ STATUS = "/orchestr8/v1/status"
 def set_masters(api: api_server.ApiServer, *addresses: str, mark: str) -> None:
     """Set the list of masters that ``api`` returns."""
     api.canned[("GET", PATH)] = (200, {"masters": [{"name": a, "role": "voter", "address": a} for a in addresses]})
-    api.canned[("GET", STATUS)] = (200, {"quorum": True, "masters": [], "warnings": []})
+    api.canned[("GET", STATUS)] = (200, status_response())
     api.always = {"Orchestr8-Masters": mark}
 
 
