@@ -11,7 +11,6 @@ from orchestr8.applications.objects import INGRESS_CLASS, REDIRECT_TO_HTTPS
 CONTROLLER = INGRESS_CONTROLLER
 CLASS = INGRESS_CLASS  # the IngressClass that is created when Ingress is enabled
 NAMESPACE = "kube-system"
-LEGACY_CONFIG = "orchestr8-ingress"  # Secret: the configuration of the Caddy proxies that earlier releases ran
 CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> key authorization (RFC 8555, 8.3)
 ACCOUNT = "orchestr8-acme-account"  # Secret: the ACME account key
 CA_SEED = "orchestr8-ingress-ca"  # Secret: the seed of the CAs that are used without ACME

@@ -12,7 +12,6 @@ from itertools import chain
 
 import msgspec
 
-from orchestr8.api.cluster.api_settings import HANDOVER_FEATURE
 from orchestr8.api.cluster.ingress_settings import BalancerPhase, IngressSettings
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
@@ -32,7 +31,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.token_volume import ROOT_CA
 from orchestr8.master.controllers import Moment, WarmUpStep
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.classic import legacy_caddy, routing, summaries
+from orchestr8.master.ingress.classic import routing, summaries
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.hosts import hosts, survey
@@ -65,7 +64,7 @@ WATCHED_KINDS = (
 )
 _ALL = Key("Ingress", "", "")
 _ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-_GENERATED_NAMES = (names.LEGACY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
+_GENERATED_NAMES = (names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
 _EVENTS_MAX = 30  # per Ingress and reason
 
 
@@ -87,16 +86,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         events += configured.events
     except secret.TooLarge as error:
         events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
-    # A node without HAProxy keeps an earlier release's proxy, which serves only Ingresses.
-    writes += pods.proxy_writes(view, proxy_set, nodes if ingress_settings.enabled else filter(pods.has_haproxy, nodes))
-    if all(map(pods.runs_haproxy, pods.proxies(view, proxy_set))):
-        writes += secret.secret_writes(view, names.LEGACY_CONFIG, None)
-    else:
-        writes += legacy_caddy.config_writes(view, served)
+    writes += pods.proxy_writes(view, proxy_set, nodes)
     if ingress_settings.enabled:
         if hosts(view).ownership.is_recorded:
             writes += _status_writes(served, _status(site_addresses(view)))
-    elif known is not None or view.get(Secret, names.NAMESPACE, names.LEGACY_CONFIG) is not None:
+    elif known is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
 
@@ -247,7 +241,7 @@ def floating_address(view: View) -> str:
     has_public_nodes = any(each.type == "ExternalIP" for node in nodes for each in node.status.addresses)
     if has_public_nodes and not parse_address(address).is_global:
         return ""
-    return address if HANDOVER_FEATURE in announcer.status.declared_features else ""
+    return address
 
 
 def node_addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:

@@ -53,7 +53,7 @@ def _node_placements(view: View, found: Survey) -> dict[SurveyedGateway, address
         secret.config_plan(view, proxy_set, ingress.node_routes(view), ())
     except secret.TooLarge as error:
         fault = Fault("NoResources", error.message)
-    serving = filter(pods.runs_haproxy, pods.proxies(view, proxy_set))
+    serving = pods.proxies(view, proxy_set)
     return node_ports.placements(
         found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault
     )

@@ -1,6 +1,6 @@
 -- Appends each site's new requests to a file, which the worker takes. A line has the form
 --   SECONDS SITE REQUESTS ERRORS BUCKET...
--- It follows a line "# UID" with the UID of the site's namespace, which workers of earlier releases skip.
+-- It follows a line "# UID" with the UID of the site's namespace.
 -- Lines hold increments, so the processes before and after a reload can share the file.
 -- A second file gets a sample of the successful GETs, as lines of the form "UID HOST PATH".
 -- counting.py defines FILE, PAGES_FILE, TABLE and COLUMNS.

@@ -86,11 +86,6 @@ def has_haproxy(node: Node) -> bool:
     return HAPROXY_FEATURE in node.status.declared_features
 
 
-def runs_haproxy(pod: Pod) -> bool:
-    """Return False for the Caddy proxy of an earlier release."""
-    return pod.spec.containers[0].name == _CONTAINER
-
-
 def proxies(view: View, proxy_set: ProxySet) -> list[Pod]:
     return [
         pod for pod in view.list(Pod, names.NAMESPACE) if pod.metadata.labels.get(names.POD_LABEL) == proxy_set.label
@@ -98,21 +93,16 @@ def proxies(view: View, proxy_set: ProxySet) -> list[Pod]:
 
 
 def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list[Write]:
-    """Return the writes that put one proxy on each of ``nodes`` and remove all others.
-
-    A node without HAProxy gets no proxy. It keeps that of an earlier release, to serve until it has been upgraded.
-    """
-    is_capable = {node.metadata.name: has_haproxy(node) for node in nodes}
-    desired = {name: haproxy_pod(proxy_set, name) for name in is_capable if is_capable[name]}
+    """Return the writes that put one proxy on each of ``nodes`` that has HAProxy, and remove all others."""
+    desired = {node.metadata.name: haproxy_pod(proxy_set, node.metadata.name) for node in nodes if has_haproxy(node)}
     pods = proxies(view, proxy_set)
     writes: list[Write] = []
     by_node: dict[str, Pod] = {}
     for pod in pods:
         node_name = pod.spec.node_name or ""
-        may_stay = node_name in desired or (node_name in is_capable and not runs_haproxy(pod))
-        if not may_stay or node_name in by_node or pod.has_finished:
+        if node_name not in desired or node_name in by_node or pod.has_finished:
             writes += _removal(pod)
-        elif node_name in desired:
+        else:
             by_node[node_name] = pod
     occupied = {pod.spec.node_name for pod in pods}  # includes terminating pods, which still hold the ports
     writes += [Create(apply_defaults(pod)) for name, pod in desired.items() if name not in occupied]
@@ -131,7 +121,7 @@ def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list
 def _next_to_replace(view: View, proxy_set: ProxySet, stale: list[Pod], node_names: Iterable[str]) -> list[Pod]:
     """Return at most one pod. The proxy behind the floating address is last."""
     if stale and (upgrade := record.read(view)[0]) is not None and upgrade.is_busy:
-        stale = [pod for pod in stale if not runs_haproxy(pod)]  # Caddy gets no route changes, so it cannot wait
+        return []
     if not proxy_set.host_network:
         return stale[:1]
     announcer = cluster_settings(view).status.api.node

@@ -98,17 +98,12 @@ def _since(verdict: Verdict) -> dt.datetime | None:
 
 def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
     chosen = (*controller.chosen_nodes(view), *addresses.chosen_nodes(view))
-    proxies = pods.proxies(view, pods.node_proxies(cluster_settings.cluster_settings(view).spec.ingress))
-    with_caddy = {pod.spec.node_name for pod in proxies if not pods.runs_haproxy(pod)}
     for name in dict.fromkeys(node.metadata.name for node in chosen if not (pods.has_haproxy(node) or is_silent(node))):
-        effect = "the node serves no Ingresses or Gateways"
-        if name in with_caddy:
-            effect = "Caddy still serves the routes from before the upgrade, without later changes or access controls"
         yield Problem(
             reason="HAProxyMissing",
-            cause=f"HAProxy is not installed yet or orchestr8 is outdated, so {effect}",
+            cause="HAProxy is not installed yet, so the node serves no Ingresses or Gateways",
             hurts=f"node {name}",
-            remedy="orchestr8 install  # with the version that the masters run",
+            remedy="orchestr8 install",
             hosts=(name,),
             lasting=True,
         )

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from orchestr8.api import kinds
-from orchestr8.master.ingress.classic import controller, legacy_caddy, routing
+from orchestr8.master.ingress.classic import controller, routing
 from orchestr8.master.ingress.classic.auth_services import SHARED
 from orchestr8.master.status.problems.proxies import ingress_problems
 from orchestr8.store.command import Key
 from orchestr8.store.state import State
 from orchestr8.store.view import Change
-from tests.support.ingress.classic.annotated import A, secret, web
+from tests.support.ingress.classic.annotated import A, web
 from tests.support.ingress.classic.auth_service import URL, auth_objects, published
 from tests.support.ingress.classic.objects import node, put, service, settings, view_of
 from tests.support.ingress.classic.other_namespaces import of, plain_host
@@ -117,16 +115,3 @@ def test_only_referenced_objects_wake_the_controller(changed):
         return bool(list(controller.affected(Change(1, key, None, view.stored(*key)), view)))
 
     assert wakes({"auth-url": URL, "auth-proxy-set-headers": "extra"}) and not wakes({})
-
-
-def test_caddy_closes_a_host_only_while_it_has_an_auth_url():
-    def updates(config, site):
-        view = view_of(site, of("kube-system", secret("orchestr8-ingress", {"caddy.json": json.dumps(config)})))
-        writes = legacy_caddy.config_writes(view, routing.served_ingresses(view))
-        return [json.loads(each.obj.data["caddy.json"]) for each in writes]
-
-    original = {"apps": {"http": {"servers": {name: {"routes": [{"terminal": True}]} for name in ("http", "https")}}}}
-    (closed,) = updates(original, SAME_HOST)
-    assert closed["apps"]["http"]["servers"]["https"]["routes"][0]["match"] == [{"host": ["h.com"]}]
-    assert updates(closed, SAME_HOST) == updates(original, web({})) == []
-    assert updates(closed, web({})) == [original]

@@ -188,35 +188,31 @@ def test_warm_up_keeps_no_old_versions_while_ingress_is_off() -> None:
     assert len(summaries._latest) == 1
 
 
-def caddy(name: str) -> dict[str, Any]:
-    """Return the proxy pod of an earlier release."""
+def foreign_proxy(name: str) -> dict[str, Any]:
+    """Return a proxy pod that runs another program, as a restored backup may contain."""
     pod = running(name)
     pod["metadata"]["annotations"] = {"orchestr8.io/ingress-template": "527b9e68ad0e"}
     pod["spec"]["containers"][0]["name"] = "caddy"
     return pod
 
 
-def test_caddy_keeps_serving_until_its_node_has_haproxy() -> None:
-    config = {"kind": "Secret", "metadata": {"name": "orchestr8-ingress", "namespace": "kube-system"}}
+def test_proxy_of_another_program_is_removed_or_replaced() -> None:
     lacking = [node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2")]
-    old = [settings(), config, caddy("w1"), caddy("w2")]
-    made = plan(*old, *lacking)
-    assert (removed(made), created(made, Pod)) == ([], [])
-    assert removed(plan(*old, lacking[0], NODES[1])) == ["ingress-w2"]
+    old = [settings(), foreign_proxy("w1"), foreign_proxy("w2")]
+    assert removed(plan(*old, *lacking)) == ["ingress-w1", "ingress-w2"]
     assert removed(plan(*old, *NODES)) == ["ingress-w1"], "one node at a time"
-    made = plan(settings(), config, caddy("w2"), *NODES)
+    made = plan(settings(), foreign_proxy("w2"), *NODES)
     assert ([pod.spec.containers[0].name for pod in created(made, Pod)], removed(made)) == (["haproxy"], [])
-    assert removed(plan(settings(), config, running("w1"), running("w2"), *NODES)) == ["orchestr8-ingress"]
-    assert removed(plan(config, caddy("w1"), *lacking)) == ["ingress-w1"], "Ingress is disabled"
+    assert removed(plan(settings(), running("w1"), foreign_proxy("w2"), *NODES)) == ["ingress-w2"]
 
 
 def test_node_without_haproxy_gets_no_proxy_and_is_reported() -> None:
-    there = [settings(), caddy("w1"), *(node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2"))]
+    there = [settings(), *(node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2"))]
     assert created(plan(*there), Pod) == []
     causes = {
         each.hurts: each.cause for each in state_problems(view_of(*there), NOW) if each.reason == "HAProxyMissing"
     }
-    assert "Caddy still serves the routes from before" in causes["node w1"] and "serves no" in causes["node w2"]
+    assert list(causes) == ["node w1", "node w2"] and "serves no Ingresses" in causes["node w2"]
 
 
 def test_endpoint_changes_matter_only_when_the_proxy_connects_to_pods() -> None:
