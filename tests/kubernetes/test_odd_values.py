@@ -1,4 +1,4 @@
-"""Tests of unusable values that Kubernetes accepts, some of which we reject during an upgrade."""
+"""Tests of unusable values that Kubernetes accepts."""
 
 from __future__ import annotations
 
@@ -12,13 +12,12 @@ from tests.kubernetes.comparison import MERGE, ServerPair, collection_path, unkn
 from tests.support.api.valid_objects import changed_json
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
-from tests.support.apiserver.unsupported import node
 
 CLAIM = {
     "metadata": {"name": "data"},
     "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
 }
-HELD_BACK = (
+ODD_VALUES = (
     ("Pod", "spec.terminationGracePeriodSeconds", 2**62),
     ("Job", "spec.activeDeadlineSeconds", 2**62),
     ("CronJob", "spec.startingDeadlineSeconds", 2**62),
@@ -27,8 +26,6 @@ HELD_BACK = (
     ("StatefulSet", "spec.volumeClaimTemplates", [CLAIM, CLAIM]),
     ("EndpointSlice", "ports", [{"port": 70_000}]),
     ("PersistentVolume", "spec.local.path", "mnt/disk"),
-)
-HARMLESS = (
     ("EndpointSlice", "ports", [{"port": 0}]),
     ("LimitRange", "spec.limits", [{"type": "Container", "min": {"cpu": "-1"}}]),
     ("Pod", "spec.securityContext", {"seccompProfile": {"type": "Localhost", "localhostProfile": ""}}),
@@ -45,21 +42,10 @@ def odd(kind: str, path: str, value: Any) -> tuple[str, Any]:
 
 
 async def test_odd_values_are_accepted_as_in_kubernetes(both: ServerPair) -> None:
-    for kind, path, value in (*HELD_BACK, *HARMLESS):
+    for kind, path, value in ODD_VALUES:
         theirs, ours = await both.ask("POST", *odd(kind, path, value))
         assert theirs.is_success, theirs.value
         assert not unknown_differences(kind, theirs, ours), path
-
-
-async def test_values_that_break_the_previous_version_are_rejected_while_it_runs() -> None:
-    api = Api()
-    await api.request("POST", PODS, pod("stored", terminationGracePeriodSeconds=2**62))
-    api.store.put(node("v0.1.0"))
-    for case in HELD_BACK:
-        assert "until no host runs version 0.1.0" in (await api.call("POST", *odd(*case))).value["message"], case
-    for case in HARMLESS:
-        await api.request("POST", *odd(*case))
-    await api.request("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
 
 
 @pytest.mark.parametrize("is_sidecar", [False, True])

@@ -12,8 +12,6 @@ from __future__ import annotations
 
 import msgspec
 
-from orchestr8.api import kinds
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.priority import PREEMPTION_POLICIES, SYSTEM_CLASSES, PriorityClass
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.cluster.security_settings import HARDENED
@@ -40,7 +38,6 @@ from orchestr8.store.index import Usage
 from orchestr8.store.view import View
 
 _DEFAULT_ACCOUNT = "default"
-_PREVIOUS_VERSION = "v0.1.0"
 _ADDED_TO_TEMPLATE_BYTES = 2_048  # a pod also has an owner, a token volume and tolerations
 
 
@@ -69,17 +66,8 @@ def rejection_reason(template: PodTemplateSpec, namespace: str, view: View) -> s
 
 
 def rejects_unsupported(view: View) -> bool:
-    """Return whether admission rejects features that no node supports.
-
-    It does in a hardened cluster, and while any host may run 0.1.0, because that version relies on it.
-    """
-    return cluster_settings.cluster_settings(view).spec.security.defaults == HARDENED or has_previous_version(view)
-
-
-def has_previous_version(view: View) -> bool:
-    """Return whether the cluster has a worker, or may have a master, that runs version 0.1.0."""
-    versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
-    return view.level < kinds.LEVEL or _PREVIOUS_VERSION in versions
+    """Return whether admission rejects features that no node supports, which it does in a hardened cluster."""
+    return cluster_settings.cluster_settings(view).spec.security.defaults == HARDENED
 
 
 def missing_account(spec: PodSpec, namespace: str, view: View) -> str:

@@ -17,7 +17,6 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.ip_addresses import ServiceCIDR
 from orchestr8.api.network.reservations import API_SERVICE, host_reservations
 from orchestr8.api.network.service import EndpointSlice
-from orchestr8.master.policy.pod_admission import has_previous_version
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 from orchestr8.util.addresses import Address, Network, parse_network
@@ -40,9 +39,6 @@ class Obstacle(msgspec.Struct, frozen=True):
 TERMINATING = Obstacle(
     "Terminating",
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR",
-)
-_OLDER_HOST = Obstacle(
-    "UpgradePending", "a host runs version 0.1.0, which supports only the configured service range: upgrade all hosts"
 )
 
 
@@ -88,7 +84,7 @@ class ServiceRanges(msgspec.Struct, frozen=True):
             for network in networks:
                 if network.version == taken.version and network.overlaps(taken):
                     return Obstacle("Overlapping", f"{network} overlaps {text}, {description}: choose another range")
-        return _OLDER_HOST if has_previous_version(view) else None
+        return None
 
     def _reserved_ranges(self, view: View) -> Iterator[tuple[str, str]]:
         """Yield each address or CIDR that Services must not use, with a description."""

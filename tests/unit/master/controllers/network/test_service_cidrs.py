@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.cluster.node import NodeAddress, NodeSystemInfo
+from orchestr8.api.cluster.node import NodeAddress
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ip_addresses import ServiceCIDR, ServiceCIDRSpec
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service, ServiceSpec
@@ -108,17 +108,6 @@ def test_overlapping_range_allocates_nothing_and_can_be_deleted(cidr, address, w
         lab.serve("named", address)
     lab.delete("more")
     assert lab.state_of("more") == "gone"
-
-
-def test_added_range_waits_until_all_workers_are_upgraded():
-    lab = Lab()
-    old = lab.change(lab.put(node("w1")), status={"node_info": NodeSystemInfo(kubelet_version="v0.1.0")})
-    lab.add("more", "10.97.0.0/24")
-    assert lab.state_of("more") == "False UpgradePending"
-    with pytest.raises(Invalid, match=r"a host runs version 0\.1\.0"):
-        lab.serve("web", "10.97.0.5")
-    lab.change(old, status={"node_info": NodeSystemInfo(kubelet_version="v0.2.0")})
-    assert lab.state_of("more") == "True"
 
 
 def test_external_name_service_cannot_carry_over_an_out_of_range_address():
