@@ -63,7 +63,8 @@ def test_master_renders_and_decrypts_in_its_sandbox(machine: Machine, tmp_path: 
     assert machine.shown("orchestr8-master", "NRestarts") == {"NRestarts": "0"}
 
     # The dashboard converts Compose files in a child process under the same unit.
-    form = json.dumps({"name": "shop", "text": "services: {web: {image: web}}"})
-    route = "/orchestr8/v1/deploy-plan/default/compose"
+    project = {"name": "shop", "text": "services: {web: {image: web}}"}
+    form = json.dumps({"application": {"name": "", "image": ""}, "project": project})
+    route = "/orchestr8/v1/deploy-plan/default/release"
     plan = json.loads(machine.text("sh", "-c", f"echo '{form}' | orchestr8 kubectl create --raw {route} -f -"))
     assert "Deployment" in {step["object"]["kind"] for step in plan["steps"]}

@@ -1,22 +1,16 @@
 """Show what a release would change, with the same guards and the caller's permissions. Nothing is changed.
 
-    POST /orchestr8/v1/deploy-plan/NAMESPACE/release[?diff=true]    ReleaseRequest -> ReleasePreview
-
-The paths that end in ``image`` and ``compose`` take the forms of version 0.2.
+POST /orchestr8/v1/deploy-plan/NAMESPACE/release[?diff=true]    ReleaseRequest -> ReleasePreview
 """
 
 from __future__ import annotations
 
 import hmac
 
-import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.apply.last_applied import with_last_applied
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.plan import PreviewStep, ReleasePreview, object_key
-from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import ReleaseRequest, check_request
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import NotFound
@@ -34,23 +28,12 @@ from orchestr8.master.applications.site import ReleaseSites, enable_ingress
 from orchestr8.master.applications.validation import check_release
 
 
-class _ComposeForm(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    name: str
-    text: str
-    variables: str = ""
-    host: str = ""
-    service: str = ""
-    port: int | None = None
-    image_volumes: dict[str, tuple[str, ...]] = {}
-
-
 async def answer(deps: ApiDeps, call: Call) -> Response:
-    if call.request.method != "POST" or call.rest[1:] not in (["release"], ["image"], ["compose"]):
+    if call.request.method != "POST" or call.rest[1:] != ["release"]:
         raise NotFound(NO_SUCH_RESOURCE)
-    namespace, form = call.rest
+    namespace = call.rest[0]
     call.require_any("create", "update")
-    request = _read_request(call, form)
-    request = authorized_request(call, request, namespace)
+    request = authorized_request(call, call.request.json(ReleaseRequest), namespace)
     check_request(request)
     await deps.store.read_barrier()
     request = completed_request(deps.store.view(), request)
@@ -74,25 +57,14 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     for step in steps:
         if (key := object_key(step.object)) in plan.applied:
             step.object["metadata"]["namespace"] = namespace
-            step.object = step.object if form == "release" else with_last_applied(step.object)
         elif key[0] == "Secret" and (request.application.image or step.object.get("immutable")):  # keep it out of logs
             step.object = {field: value for field, value in step.object.items() if field != "data"}
-        if form != "release" or call.request.query.flag("diff"):
+        if call.request.query.flag("diff"):
             # An update includes the defaults, so that they do not appear in its diff.
             after = checked.results[key] if step.action in ("update", "keep") else step.object
             step.before = await to_yaml(plan.live[key]) if key in plan.live else ""
             step.after = "" if step.action == "delete" else await to_yaml(after)
     return json_response(ReleasePreview(steps, sites.host, list(api.warnings)))
-
-
-def _read_request(call: Call, form: str) -> ReleaseRequest:
-    if form == "release":
-        return call.request.json(ReleaseRequest)
-    if form == "image":
-        return ReleaseRequest(application=call.request.json(DeployOptions))
-    fields = msgspec.structs.asdict(call.request.json(_ComposeForm))
-    options = DeployOptions(name="", image="", host=fields.pop("host"), port=fields.pop("port"))
-    return ReleaseRequest(application=options, project=ProjectRequest(**fields))
 
 
 def _derive_random(api: RequesterApi) -> str:

@@ -75,7 +75,7 @@ def record_step(
     if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
         project = request.project.name if request.project else ""
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
-    if not seen.workloads and request.source:  # a form, or a client of version 0.2, sends all options each time
+    if not seen.workloads and request.source:  # a form sends all options each time
         plain = replace(options, is_image_loaded=False, architecture="", is_env_file_implied=False)
         first = ReleaseRequest(application=plain, release_command=request.release_command)
         kept = conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)

@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/app-releases, through which `deploy` and the dashboard release an application.
 
-    GET  app-releases/NAMESPACE[?plans=true]        succeeds if this master and the leader run releases
+    GET  app-releases/NAMESPACE                     {plans: true}; the command line of 0.3.0 asks before it deploys
     POST app-releases/NAMESPACE   ReleaseRequest    start the operation and follow it (master/operations/route.py)
     PUT  app-releases/NS/NAME     FollowRequest     release each new commit of a branch; returns the git source
 
@@ -14,12 +14,11 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
-from orchestr8 import __version__
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.release_request import ReleaseRequest, check_request, release_target
-from orchestr8.errors import BadRequest, NotFound, OlderMasters
+from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
@@ -33,8 +32,6 @@ from orchestr8.master.operations.concealment import conceal, wait_for_key
 from orchestr8.master.operations.route import operation_spec, start_operation
 
 _EDIT_SECONDS = 5.0
-_WITHOUT_RELEASES = ("0.1.",)  # the versions whose leader ignores the operation
-_WITHOUT_PLANS = ("0.1.", "0.2.0")  # the versions whose leader knows only the fields of a single container
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -43,7 +40,6 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         raise NotFound(NO_SUCH_RESOURCE)
     namespace = call.rest[0]
     call.require_any("create", "update")
-    await _check_leader(deps, _WITHOUT_PLANS if call.request.query.flag("plans") else _WITHOUT_RELEASES)
     if method == "GET":
         return json_response({"plans": True})
     if method == "PUT":
@@ -70,8 +66,6 @@ async def _checked(
     """Return the request for the namespace of the path, once it is authorized and valid."""
     request = authorized_request(call, request, call.rest[0])
     check_request(request, is_built_later=is_built_later)
-    if not request.is_for_container or request.source or request.deleted_data != "ignore":
-        await _check_leader(deps, _WITHOUT_PLANS)
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
     app = request.application
@@ -80,16 +74,3 @@ async def _checked(
             await trio.sleep(0.1)
     check_settled(deps.store.view(), app.namespace, app.name)
     return request
-
-
-async def _check_leader(deps: FeatureDeps, too_old: tuple[str, ...]) -> None:
-    """Raise OlderMasters if the leader, which an upgrade restarts last, would never start the release."""
-    described = await deps.masters.describe()
-    leader = described["leader"]
-    version = next((each.get("version", "") for each in described["masters"] if each["name"] == leader), "")
-    if version != __version__ and version.startswith(too_old):
-        raise OlderMasters(
-            f"nothing was deployed, because the leader, {leader}, still runs version {version}. "
-            "Finish the upgrade with `orchestr8 upgrade`, or first make an upgraded master the leader: "
-            f"orchestr8 master transfer-leadership --to {described['answeredBy']}"
-        )

@@ -1,7 +1,6 @@
 """Serve /orchestr8/v1/databases. Every write is an API request with the caller's permissions.
 
 GET  databases/NS                                   {engines, hasBackupTarget, archives}
-POST databases/NS[?dryRun=All]   DatabaseRequest    start its release, for clients of version 0.2: {steps}
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
 GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
 POST databases/NS/NAME/restore-plan, .../restore    plan a DatabaseRestoreRequest; start it for another major version
@@ -13,7 +12,6 @@ from __future__ import annotations
 from functools import partial
 
 import msgspec
-import trio
 from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
@@ -24,11 +22,11 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases import objects
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
-from orchestr8.errors import AlreadyExists, BadRequest, NotFound
+from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Response, StreamResponse, json_response
+from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.databases.restore import DatabaseRestoreRequest, plan_restore
@@ -62,9 +60,6 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
                 if target and each.namespace == namespace and (archive := status_in(target, each.volume).archive)
             }
             return json_response({"engines": engines, "hasBackupTarget": target is not None, "archives": archives})
-        case "POST", [namespace]:
-            call.require(Attributes("create", "apps", "deployments", namespace=namespace))
-            return await _create(deps, call, replace(call.request.json(objects.DatabaseRequest), namespace=namespace))
         case "POST", [namespace, name, "upgrade"]:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()
@@ -100,39 +95,6 @@ def _answer_backups(deps: ApiDeps, call: Call, namespace: str, database: objects
         raise BadRequest("the image must be a name without spaces")
     spec = operation_spec(DATABASE_RESTORE, f"deployment/{database.name}", request)
     return start_operation(deps, call, namespace, spec)
-
-
-async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -> AnyResponse:
-    """Respond as soon as the objects exist. The client has already asked about deleted data."""
-    failure: Document = {}
-
-    def exists() -> bool:
-        return deps.store.view().get(Deployment, request.namespace, request.name) is not None
-
-    async def read_progress(line: bytes) -> None:
-        failure.update(msgspec.json.decode(line).get("error", ()))
-        if exists():
-            following.cancel()
-
-    objects.check_request(request)
-    await deps.store.read_barrier()
-    if exists():
-        raise AlreadyExists(f"deployment {request.name} already exists: choose another name or namespace")
-    body = msgspec.json.encode({"application": {"name": request.name, "image": ""}, "database": request})
-    preview = await call.api("POST", f"/orchestr8/v1/deploy-plan/{request.namespace}/release", "", body, JSON)
-    if not isinstance(preview, Response) or preview.status >= 400:
-        return preview
-    if not call.request.query.text("dryRun"):
-        progress = await call.api("POST", f"/orchestr8/v1/app-releases/{request.namespace}", "", body, JSON)
-        if not isinstance(progress, StreamResponse):
-            return progress
-        with trio.CancelScope() as following:
-            await progress.run(read_progress)
-        if failure:
-            raise HttpError(failure["code"], failure.get("reason", ""), failure["message"])
-    missing = (each["object"] for each in msgspec.json.decode(preview.body)["steps"] if each["action"] == "create")
-    created = ({"kind": each["kind"], "metadata": {"name": each["metadata"]["name"]}} for each in missing)
-    return json_response({"steps": [{"action": "create", "object": each} for each in created]})
 
 
 def _find_database(deps: ApiDeps, namespace: str, name: str) -> tuple[Deployment, objects.Database]:

@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-import json
-
 import yaml
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.engines import ENGINES
-from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import JSON, Query, Request
 from tests.simulation.procedures.harness import simulated_cluster
-from tests.support.apiserver.local_api import ADMIN
 
 CREATE = "database create postgres db --storage-class local"
 
@@ -46,17 +40,3 @@ async def test_deleted_database_returns_with_its_data_and_a_new_password(tmp_pat
         assert len(serving) == 2 and old_pods.isdisjoint(each.uid for each in serving)
         assert cluster.storage.volume("db-postgres17").metadata.name == volume
         assert len((await cluster.run(f"{CREATE} -o name")).splitlines()) == 5
-
-
-async def test_released_route_responds_once_the_objects_exist(tmp_path, autojump_clock):
-    async def post(query="", namespace="default"):
-        path, body = f"/orchestr8/v1/databases/{namespace}", b'{"engine": "valkey", "name": "cache"}'
-        request = Request("POST", path, Query.parse(query), {"content-type": JSON}, body, ADMIN)
-        return await ApiHandler(cluster.world.api()[0]).handle(request)
-
-    async with simulated_cluster(tmp_path, masters=1) as cluster:
-        await cluster.run(f"cordon {' '.join(cluster.world.workers)}")
-        preview = await post("dryRun=All")
-        assert len(json.loads(preview.body)["steps"]) == 5 and not cluster.view.list(Deployment)
-        assert (await post()).body == preview.body and cluster.view.list(Deployment)
-        assert [(await post()).status, (await post(namespace="missing")).status] == [409, 404]
