@@ -16,7 +16,7 @@ RPC_MAX_ARRAY_ITEMS = 65_536  # a 4 MiB msgpack frame of empty maps would grow 7
 RPC_MAX_MAP_ITEMS = 4_096
 RPC_MAX_DEPTH = 32
 RPC_STREAMS_PER_CONNECTION = 256
-RPC_STREAMS_UNANNOUNCED = 64  # the limit in 0.1.0; a peer that accepts more announces it
+RPC_STREAMS_UNANNOUNCED = 64  # a 0.3.0 peer opens no more until the limit above is announced to it
 RPC_STREAM_WINDOW_MESSAGES = 64  # the sender waits when this many messages are unread
 RPC_STREAM_WINDOW_BYTES = 1 * MIB  # without it, 64 messages of 4 MiB would be 256 MiB per stream
 RPC_CALLS_IN_FLIGHT = 256
@@ -85,8 +85,7 @@ AUDIT_SEARCH_BYTES = 32 * MIB  # bytes of the log searched per request; the resp
 # -- objects and the store ----------------------------------------------------------------------------
 OBJECT_BYTES = 1_536 * KIB  # the request size limit of Kubernetes' store
 OBJECT_BYTES_DATA = 1_792 * KIB  # Secret and ConfigMap: 1 MiB of data, a third more in base64, plus metadata
-# The largest object plus the writes that accompany it. Only the proposing master checks this limit, so older masters
-# still apply such a transaction.
+# The largest object plus the writes that accompany it. Only the proposing master checks this limit.
 TXN_BYTES = 1_920 * KIB
 TXN_WRITES = 1_024
 LOG_ENTRY_BYTES = 2 * MIB  # one batch of transactions; must be below APPEND_BATCH_BYTES
@@ -98,7 +97,7 @@ PROPOSALS_IN_FLIGHT = 1_024  # 429 above this, instead of an unbounded queue
 ROLE_CASES = 100_000  # cases compared to check that a role's author has all of its permissions: about 30 ms
 STORE_OBJECTS = 100_000
 STORE_BYTES = 128 * MIB  # deletes are still accepted above this
-# A large cluster has a larger store. Masters up to 0.2.0 would diverge from it, but cannot serve that many nodes.
+# A large cluster has a larger store.
 LARGE_CLUSTER_NODES, LARGE_STORE_BYTES = 500, 160 * MIB
 STAGED_BYTES = STORE_BYTES + STORE_BYTES // 2  # a staged restore is a whole dump, including keys and request results
 RESTORE_PAUSE_SECONDS = 60.0  # the longest that user writes wait for the pre-restore backup and the swap
@@ -297,7 +296,7 @@ assert LARGE_STORE_BYTES + STORE_BYTES // 4 <= STAGED_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
 assert HTTP_BODIES_BYTES_PER_ACCOUNT + HTTP_CONNECTIONS * HTTP_UNCHARGED_BODY_BYTES < HTTP_BODIES_BYTES
 assert 4 * REVISIONS_BYTES < HTTP_MEMORY_BYTES_PER_ACCOUNT
-assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_UNANNOUNCED
+assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_PER_CONNECTION
 assert LOG_WORKER_STREAMS < RPC_STREAMS_PER_CONNECTION
 assert 2 * (LOG_LINE_BYTES + LOG_MERGE_BYTES) < RPC_FRAME_BYTES
 assert HTTP_REQUESTS_PER_USER < PROPOSALS_IN_FLIGHT

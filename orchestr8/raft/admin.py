@@ -1,9 +1,7 @@
 """Administrative operations that any master can request from the leader.
 
 ``raft.progress`` reports the replication progress of each master, ``raft.hand_over`` transfers leadership, and
-``raft.pause`` blocks user writes during a restore. A leader that runs an older version may implement none of them. In
-that case no progress is shown, leadership can be moved only by stopping the leader, and a restore must wait until the
-leader is upgraded.
+``raft.pause`` blocks user writes during a restore.
 """
 
 from __future__ import annotations
@@ -72,7 +70,7 @@ class RaftAdmin:
     async def progress(self) -> dict[str, FollowerProgress]:
         """Return the progress of every master by name.
 
-        Raises Unavailable or OutcomeUnknown if no leader responds, and NotFound if the leader runs an older version.
+        Raises Unavailable or OutcomeUnknown if no leader responds.
         """
         if self._driver.replica.leads:
             return self._local_progress()
@@ -216,8 +214,7 @@ class WritePauses:
             await self._forwarder.call_leader(PAUSE, request)
         except Unavailable as error:
             raise Unavailable(
-                f"the leader cannot pause writes for the restore ({error.message}); if it runs an older version, "
-                "upgrade it first; nothing was changed"
+                f"the leader cannot pause writes for the restore ({error.message}); nothing was changed"
             ) from error
 
     async def _apply(self, request: _PauseRequest) -> None:

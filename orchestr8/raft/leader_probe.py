@@ -39,7 +39,7 @@ class ProbeParams(msgspec.Struct, frozen=True):
     leader: str
 
 
-PROBE_LEADER = RpcCall[ProbeParams, None]("raft.probe_leader", MASTERS)  # older versions lack this method
+PROBE_LEADER = RpcCall[ProbeParams, None]("raft.probe_leader", MASTERS)
 
 
 class LeaderProbe:

@@ -23,7 +23,7 @@ from orchestr8.rpc.methods import RpcStream
 from orchestr8.rpc.service import MASTERS, MessageStream
 
 # Both ends use the raw stream: this is the hot path, and ``messages.parse`` validates each message.
-STREAM = RpcStream[Hello | None, list[Message], None]("raft", MASTERS)
+STREAM = RpcStream[Hello, list[Message], None]("raft", MASTERS)
 _FRAME_BYTES = limits.LOG_ENTRY_BYTES // 2  # queued messages are sent together up to this size
 
 

@@ -1,6 +1,6 @@
 """Rejects a transaction that would take a namespace beyond its share of the store (store/shares.py).
 
-Every write passes through the leader, so the check covers users, controllers and older masters. A namespace at its
+Every write passes through the leader, so the check covers both users and controllers. A namespace at its
 share stays operable:
 
     write                                                              limit

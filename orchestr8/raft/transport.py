@@ -25,7 +25,6 @@ from orchestr8.errors import (
     CertificateRefused,
     Conflict,
     Forbidden,
-    NotFound,
     Orchestr8Error,
     OutcomeUnknown,
     RemoteProtocolError,
@@ -46,7 +45,7 @@ from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.util.retries import Backoff
 
-LEVEL = RpcCall[Empty, int]("raft.level", MASTERS)  # the supported feature level; older versions lack this method
+LEVEL = RpcCall[Empty, int]("raft.level", MASTERS)  # the supported feature level
 _DIAL_SECONDS = (0.1, 0.2)  # the range of the first pause between dials
 _DIAL_BACKOFF = Backoff(_DIAL_SECONDS[0], 1.0)
 _REFUSED_SECONDS = 5.0  # a rejection lasts until an operator fixes a certificate or a setting
@@ -213,9 +212,9 @@ class PeerTransport:
         """Return the supported feature level to any master. Membership is checked later, when it opens its stream."""
         return self.level
 
-    async def serve(self, peer: RpcPeer, params: Hello | None, stream: TypedStream[None, list[Message]]) -> None:
+    async def serve(self, peer: RpcPeer, hello: Hello, stream: TypedStream[None, list[Message]]) -> None:
         """Receive the messages that a peer sends on its ``raft`` stream."""
-        name, hello = peer.short_name, params or Hello()
+        name = peer.short_name
         if MASTERS not in peer.roles or name == self._me:
             raise Forbidden(f"{peer.name or peer.address} is not a member of this store")
         membership = self._membership
@@ -257,7 +256,7 @@ class PeerTransport:
                     await self._inbox.received(name, message)
 
     def _record_address(self, name: str, address: str) -> None:
-        """Record the address that ``name`` announced ("" from an older version).
+        """Record the address that ``name`` announced.
 
         An address counts as new unless it is in the log. It is not enough for this host's settings to have it, because
         workers and clients are given the addresses in the log.
@@ -332,16 +331,9 @@ class PeerTransport:
                 raise Unauthenticated(f"{address} is {connection.peer.name!r}, not master {sender.name!r}")
             membership = self._membership
             if membership.level:
-                check_feature_level(self._me, membership.level, sender.name, await _fetch_supported_level(connection))
+                check_feature_level(self._me, membership.level, sender.name, await LEVEL.call(connection, None))
             local_members = (membership.members, membership.members_index)
             member = membership.members.members.get(sender.name)
             log_end = membership.log_ends.end_of(sender.name, member.id) if member is not None else (0, 0)
             hello = Hello(membership.id, self.own_address, *local_members, self.level, __version__, log_end)
             await sender.use(connection, hello, self._inbox)
-
-
-async def _fetch_supported_level(connection: RpcConnection) -> int:
-    try:
-        return await LEVEL.call(connection, None)
-    except (NotFound, Forbidden):  # older versions respond to unknown methods with Forbidden
-        return 0

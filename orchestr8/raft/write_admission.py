@@ -20,7 +20,7 @@ from orchestr8.errors import BadRequest, Conflict, Forbidden, OlderMasters, Orch
 from orchestr8.store.command import Command, Put, Result, StageChunk, SwapState, Txn, decode_command
 
 _RESTORING = "a backup is being restored: try again in a minute"  # other masters match this text: do not change it
-PAUSING = "pausing-"  # prefix of the id of a restore that pauses user writes; older masters do not use it
+PAUSING = "pausing-"  # prefix of the id of a restore that pauses user writes
 _REQUEST_ID_WITHIN_BYTES = 64  # the request id, which starts like the restore id, is within this many bytes
 
 

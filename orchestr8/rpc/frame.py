@@ -11,7 +11,7 @@ are ignored, so that newer peers can add fields. protocol.py explains the IDs.
     MESSAGE id value                 one message of a stream
     EOF id                           the sender has no more messages for this stream
     GRANT id messages bytes          flow-control credit
-    PING 0 [streams]                 keepalive; ``streams`` is how many concurrent streams the sender accepts
+    PING 0 [streams]                 keepalive; ``streams`` tells a 0.3.0 peer how many it may open at once
     PONG 0                           response to PING
     GOODBYE 0 code message details   the reason for closing the connection
 

@@ -69,7 +69,6 @@ class RpcProtocol:
         self._peer_calls: set[int] = set()
         self._streams: dict[int, StreamHalves] = {}
         self._own_streams = 0
-        self._own_streams_max = limits.RPC_STREAMS_UNANNOUNCED
         self._has_announced = False
         self._received_since_tick = True
         self._pings = 0
@@ -83,7 +82,7 @@ class RpcProtocol:
 
     @property
     def may_open(self) -> bool:
-        return self._own_streams < self._own_streams_max
+        return self._own_streams < limits.RPC_STREAMS_PER_CONNECTION
 
     def call(self, method: str, params: Any, seconds: float) -> int:
         if not self.may_call:
@@ -96,7 +95,7 @@ class RpcProtocol:
 
     def open(self, method: str, params: Any) -> int:
         if not self.may_open:
-            raise LocalProtocolError(f"{self._own_streams_max} streams are open already")
+            raise LocalProtocolError(f"{limits.RPC_STREAMS_PER_CONNECTION} streams are open already")
         number = self._last_own_id + 1
         self._queue(encode([STREAM, number, method, params]))
         self._last_own_id = number
@@ -279,8 +278,6 @@ class RpcProtocol:
         self._control_bytes += len(_PONG_FRAME)
         if self._control_bytes > limits.RPC_CONTROL_BYTES:
             raise RemoteProtocolError("the peer keeps pinging without reading the responses")
-        if len(frame) > 2 and type(frame[2]) is int:
-            self._own_streams_max = min(max(frame[2], self._own_streams_max), limits.RPC_STREAMS_PER_CONNECTION)
         self._queue(_PONG_FRAME)
 
     def _on_pong(self, number: int, frame: list[Any], size: int) -> None:

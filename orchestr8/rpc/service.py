@@ -229,9 +229,7 @@ class Handlers:
             caller = self._peer.name or "a peer without a certificate"
             raise Forbidden(f"{caller} may not use {method}{'' if self._peer.roles else ': join the cluster first'}")
         if handler is None:
-            raise NotFound(
-                f"{method} is not supported here: this is an older version, or a call and a stream were confused"
-            )
+            raise NotFound(f"{method} is not supported here: the versions differ, or a call and a stream were confused")
 
 
 def _to_rpc_error(error: Exception) -> Orchestr8Error:

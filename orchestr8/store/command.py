@@ -59,8 +59,7 @@ class Txn(msgspec.Struct, frozen=True, array_like=True, tag="txn"):
 
     ``request_id`` is unique per operation and stays the same across retries; "" disables deduplication. ``claim`` is 0
     except for leader-only work. ``author`` is the requesting user, or "" for the cluster's own work. ``unix_millis`` is
-    the time on the proposing master. These last two never affect the state, because older masters ignore the fields
-    after ``claim`` and must still reach the same state.
+    the time on the proposing master. These last two serve the history, and never affect the state.
     """
 
     request_id: str

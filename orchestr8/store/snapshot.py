@@ -37,7 +37,7 @@ class DumpHead(msgspec.Struct, frozen=True, array_like=True, tag="head"):
     leader: str
     digest: str
     format: int = FORMAT
-    level: int = 0  # older versions neither write nor read this field
+    level: int = 0  # absent from the dumps of releases without a feature level
 
 
 class _Objects(msgspec.Struct, frozen=True, array_like=True, tag="objects"):

@@ -224,8 +224,8 @@ class State:
     def _describe(self, key: Key) -> str:
         """Format an object's name for a message.
 
-        A kind above the feature level is formatted as an older master would format it, because all masters must produce
-        identical results.
+        A kind above the feature level is formatted as an unknown one, because all masters must produce identical
+        results, whether or not they know it.
         """
         return describe(key) if kinds.level_of(key.kind) <= self.level else f'{key.kind} "{key.name}"'
 

@@ -17,7 +17,7 @@ from orchestr8.raft.membership.members import Members, decode
 REGULAR_ENTRY = b"\0"  # a batch of transactions
 NO_OP_ENTRY = b"\1"  # no payload; the library appends it when a leader starts its term
 MEMBERS_ENTRY = b"\3"  # the new membership
-AUDIT_ENTRY = b"\4"  # no payload; every master records the digest of its state at this index (older versions ignore it)
+AUDIT_ENTRY = b"\4"  # no payload; every master records the digest of its state at this index
 
 LogEntry = tuple[bytes, int, int]  # command, index, term, in pysyncobj's order
 _UNKNOWN_TERM = -1  # the term of the base until a snapshot supplies it

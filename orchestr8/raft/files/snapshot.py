@@ -109,7 +109,7 @@ def decode(name: str, content: bytes) -> tuple[SnapshotHead, Iterator[bytes]]:
 
 
 def _encode_members(members: Members | None) -> dict[str, Any]:
-    """Encode the members as a map by name, because older versions read only its keys.
+    """Encode the members as a map by name.
 
     The epoch and cluster id are stored under "", which is not a valid master name.
     """

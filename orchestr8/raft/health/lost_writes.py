@@ -88,7 +88,7 @@ class LostWriteDetector:
         return (leader, replica.term) if leader is not None and leader in replica.connected else None
 
     async def _verify(self, leader: str, term: int) -> bool:
-        """Return whether the leader has confirmed the entry. Older versions cannot."""
+        """Return whether the leader has confirmed the entry."""
         connection = self._transport.connection(leader)
         if connection is None:
             return False

@@ -54,10 +54,7 @@ class StaleDisks:
         )
 
     def log_end_reported(self, peer: str, end: LogEnd) -> None:
-        """Handle a connecting peer's report that the local log once reached ``end``.
-
-        Older versions do not send this report.
-        """
+        """Handle a connecting peer's report that the local log once reached ``end``."""
         replica = self._driver.replica
         if replica.may_have_lost_data or end <= replica.log_ends.acknowledged_end:
             return

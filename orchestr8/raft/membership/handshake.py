@@ -3,7 +3,7 @@
 A master states its history, its incarnation and its address. The handshake rejects a removed master, an old incarnation
 of a master, and a member of a cluster that was recovered separately. They can therefore neither vote, nor start
 elections, nor raise another master's term. Safety does not depend on this check: a master that is wrongly admitted can
-only cause disruption. Older versions send no handshake and are treated as founding members.
+only cause disruption.
 """
 
 from __future__ import annotations
@@ -20,9 +20,8 @@ class Hello(msgspec.Struct, frozen=True):
     """The handshake that one master sends to another.
 
     ``address`` is the sender's RPC address. ``members_index`` is the log index of ``members``. ``level`` is the feature
-    level that the sender supports (api/kinds.py). ``version`` is its program version, for display only, and is "" from
-    older versions. ``yours`` is the last position of the receiver's log that the sender remembers
-    (raft/core/durability.py).
+    level that the sender supports (api/kinds.py). ``version`` is its program version, for display only. ``yours``
+    is the last position of the receiver's log that the sender remembers (raft/core/durability.py).
     """
 
     id: str = ""
@@ -45,8 +44,7 @@ def check_feature_level(me: str, level: int, peer: str, known: int) -> None:
 def refusing_epoch(refusal: Superseded) -> int:
     """Return the epoch of the peer that rejected this master, or 0 if the rejection is not about epochs.
 
-    Released masters state their epoch only in the text, so the message in ``check_membership`` must keep its opening
-    words.
+    The epoch is stated only in the text, so the message in ``check_membership`` must keep its opening words.
     """
     match = re.match(r"\S+ is of epoch (\d+),", refusal.message)
     return int(match[1]) if match else 0

@@ -19,7 +19,7 @@ import structlog
 import trio
 
 from orchestr8 import limits
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import Forbidden, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.raft.core.quorum import is_majority
 from orchestr8.raft.membership.founding import Founding, ReopenStore, new_id
 from orchestr8.raft.membership.members import MemberChange, Members, ReplaceMember, checked_address
@@ -147,16 +147,11 @@ async def has_lost_data(network: Network, others: Mapping[str, str], random: Ran
 
 
 async def _is_founded(network: Network, address: str) -> bool | None:
-    """Ask a master whether it has ever recorded a vote or an entry. Return None if it does not respond.
-
-    A version without this method counts as empty, which preserves that version's behaviour.
-    """
+    """Ask a master whether it has ever recorded a vote or an entry. Return None if it does not respond."""
     try:
         with trio.move_on_after(_REQUEST_TIMEOUT_SECONDS):
             async with connect(network, address) as connection:
                 return await FOUNDED.call(connection, None)
-    except NotFound:
-        return False
     except (Unavailable, OutcomeUnknown):
         return None
     except Orchestr8Error as error:

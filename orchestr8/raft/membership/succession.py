@@ -35,7 +35,7 @@ from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcPeer
 
-IS_ALIVE = RpcCall[RaftHistory, bool]("raft.is_alive", MASTERS)  # older versions lack this method
+IS_ALIVE = RpcCall[RaftHistory, bool]("raft.is_alive", MASTERS)  # a 0.3.0 master lacks this method
 _RECENT_SECONDS = 30.0  # covers several elections, and the restart of a master
 _ASK_SECONDS = 2.0
 

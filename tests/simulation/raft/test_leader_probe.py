@@ -101,13 +101,13 @@ async def test_one_follower_cannot_depose_a_leader_that_the_other_reaches(autoju
         assert terms(cluster) == before
 
 
-async def test_follower_of_an_older_version_leaves_the_election_timeout_in_place(
+async def test_follower_that_refuses_to_probe_leaves_the_election_timeout_in_place(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
-    async def unknown_method(*arguments: object) -> None:
-        raise Forbidden("no such method")
+    async def refuse(*arguments: object) -> None:
+        raise Forbidden("not a member")
 
-    monkeypatch.setattr(LeaderProbe, "serve", unknown_method)
+    monkeypatch.setattr(LeaderProbe, "serve", refuse)
     async with running(3) as cluster:
         leader, followers = await settled(cluster)
         await cluster.propose(leader, put("last"))

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from orchestr8 import limits
 from orchestr8.errors import Conflict, LocalProtocolError, RemoteProtocolError
 from orchestr8.rpc import frame as wire
-from orchestr8.rpc.frame import encode
+from orchestr8.rpc.frame import PING, encode
 from orchestr8.rpc.protocol import RpcProtocol
 
 
@@ -26,16 +26,15 @@ def test_response_has_the_id_of_its_call():
     assert carry(server, client) == [wire.ResultReceived(number, "yes")]
 
 
-@pytest.mark.parametrize("announces", [False, True])
-def test_stream_limit_is_raised_only_after_the_peer_announces_it(announces):
-    client, server, opened = RpcProtocol(), RpcProtocol(), 0
-    while client.may_open:
+def test_stream_limit_is_announced_once_and_before_a_peer_of_0_3_would_stop():
+    client, server, announced = RpcProtocol(), RpcProtocol(), {}
+    for opened in range(1, limits.RPC_STREAMS_PER_CONNECTION + 1):
         client.open("tail", None)
-        opened += 1
         carry(client, server)
-        if announces:
-            carry(server, client)
-    assert opened == (limits.RPC_STREAMS_PER_CONNECTION if announces else 64)
+        if sent := server.data_to_send(10**9):
+            announced[opened] = bytes(sent)
+    assert not client.may_open
+    assert announced == {33: encode([PING, 0, limits.RPC_STREAMS_PER_CONNECTION])}
 
 
 def test_both_sides_can_use_the_same_ids():

@@ -168,7 +168,7 @@ async def test_idle_cluster_writes_no_audit_entries(autojump_clock: MockClock) -
         assert (await audited(cluster)).index == index == cluster.stores["m1"].status().last_index
 
 
-async def test_older_master_without_a_digest_is_not_flagged(
+async def test_master_without_a_digest_is_not_flagged(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def knows_nothing(self: Any, index: int) -> MasterDigest:
