@@ -64,7 +64,7 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     name: str
     role: str
     csr_pem: bytes
-    address: str | None = None  # where a joining master will listen; older versions do not send it
+    address: str | None = None  # where a joining master will listen
     held: bool | None = None  # the master stays a learner until an operator promotes it
 
 

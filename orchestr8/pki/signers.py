@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from orchestr8.errors import BadRequest, Forbidden
-from orchestr8.pki.ca import BACKDATED, Authority
+from orchestr8.pki.ca import Authority
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.rpc.service import MASTERS, NODES, SERIAL_RANDOM_BITS
 
@@ -89,19 +89,10 @@ def served_as(pem: bytes) -> tuple[str, tuple[str, ...]]:
     return _subject_values(request, NameOID.COMMON_NAME)[0], tuple(str(each.value) for each in served)
 
 
-def issue(
-    authority: Authority,
-    pem: bytes,
-    usages: Collection[str],
-    seconds: int | None,
-    now: dt.datetime,
-    *,
-    for_older_hosts: bool = False,
-) -> bytes:
+def issue(authority: Authority, pem: bytes, usages: Collection[str], seconds: int | None, now: dt.datetime) -> bytes:
     """Return the certificate in PEM for a request that ``check`` has accepted. It never outlives its CA.
 
-    Revocation needs the issue time, which is part of the serial number. Earlier releases derive it from the validity
-    period instead, so ``for_older_hosts`` backdates the certificate by the hour that they expect.
+    Revocation needs the issue time, which is part of the serial number.
     """
     request = read(pem)
     life = LIFE if seconds is None else min(LIFE, dt.timedelta(seconds=seconds))
@@ -112,7 +103,7 @@ def issue(
         .issuer_name(authority.certificate.subject)
         .public_key(request.public_key())
         .serial_number(int(now.timestamp()) << SERIAL_RANDOM_BITS | secrets.randbits(SERIAL_RANDOM_BITS))
-        .not_valid_before(now - (min(BACKDATED, life) if for_older_hosts else _BACKDATED))
+        .not_valid_before(now - _BACKDATED)
         .not_valid_after(min(now + life, authority.certificate.not_valid_after_utc))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(usages), critical=True)

@@ -12,7 +12,7 @@ from contextlib import suppress
 import msgspec
 import trio
 
-from orchestr8.errors import Forbidden, Orchestr8Error
+from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
 from orchestr8.master.access.rotation_state import Participant, Rotation
@@ -32,7 +32,6 @@ from orchestr8.pki.authorities import Step
 from orchestr8.rpc.methods import Params, Response, RpcStream, StreamOpener
 from orchestr8.rpc.methods.workers import PKI_TRUST, TrustParams
 
-OLDER = "it runs a version that cannot rotate the CA: upgrade it"
 _ROUND_SECONDS = 1.0
 _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
 
@@ -57,17 +56,14 @@ async def ask_nodes(
     method: RpcStream[Params, None, Response],
     params: Params,
     seconds: float,
-) -> dict[str, Response | Forbidden]:
-    """Return the response of each node that responds in time, or Forbidden if its version lacks ``method``."""
-    answers: dict[str, Response | Forbidden] = {}
+) -> dict[str, Response]:
+    """Return the response of each node that responds in time."""
+    answers: dict[str, Response] = {}
 
     async def call_node(node: str) -> None:
         with suppress(Orchestr8Error, trio.EndOfChannel, trio.BrokenResourceError):
-            try:
-                async with method.open_on(sessions, node, params) as stream:
-                    answers[node] = await stream.receive()
-            except Forbidden as error:
-                answers[node] = error
+            async with method.open_on(sessions, node, params) as stream:
+                answers[node] = await stream.receive()
 
     with trio.move_on_after(seconds):
         async with trio.open_nursery() as nursery:
@@ -97,7 +93,7 @@ async def _round(keeper: TrustKeeper, sessions: StreamOpener, running: Rotation)
         )
         nodes = [each.name for each in behind if each.role == NODE]
         for node, answer in (await ask_nodes(sessions, nodes, PKI_TRUST, wanted, _NODE_SECONDS)).items():
-            answers[Participant(NODE, node).title] = OLDER if isinstance(answer, Forbidden) else answer[:200]
+            answers[Participant(NODE, node).title] = answer[:200]
     await _record_answers(keeper, running, answers)
 
 

@@ -17,8 +17,6 @@ from typing import Annotated, Any
 import msgspec
 import trio
 
-from orchestr8 import limits
-from orchestr8.api import kinds
 from orchestr8.api.operation import CANCELLED, Operation, operation_command
 from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
 from orchestr8.logs import get_logger
@@ -54,7 +52,6 @@ from orchestr8.util.names import NameGenerator
 _NODE_SECONDS = 3.0
 # The report and new kubeconfigs must work without a quorum, because they may be needed to restore it.
 _QUORUM_SECONDS = 2.0
-_LEVEL_POLL_SECONDS = 0.1
 _ATTEMPTS = 5
 _LONGEST_OVERLAP_SECONDS = 60 * 86_400  # masters renew their certificates after this long
 _IRREVOCABLE_PREFIXES = {
@@ -112,7 +109,7 @@ class CertificateOperations:
         stored = trust_record.read(view)
         host_certificates = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
         for name, answer in nodes.items():
-            host_certificates[Participant(NODE, name).title] = None if isinstance(answer, Forbidden) else answer
+            host_certificates[Participant(NODE, name).title] = answer
         known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
         report: dict[str, Any] = {
             "authorities": [
@@ -143,12 +140,6 @@ class CertificateOperations:
     async def _rotate(self, params: _RotateParams) -> dict[str, Any]:
         keeper = self._keeper
         await keeper.store.read_barrier()
-        if not rotation.is_running(trust_record.read(keeper.store.view()).rotation):
-            await self._check_masters("the CA cannot be rotated")
-            answers = await self._ask_nodes(PKI_CERTIFICATE)
-            older = sorted(name for name, answer in answers.items() if isinstance(answer, Forbidden))
-            if older:
-                raise Conflict(f"the CA cannot be rotated while nodes run an older version: upgrade {', '.join(older)}")
 
         def apply_params(stored: Record) -> Record:
             now, running = keeper.clock.now(), stored.rotation
@@ -175,7 +166,6 @@ class CertificateOperations:
                 "`orchestr8 kubeconfig` as root on a master"
             )
         await keeper.store.read_barrier()
-        await self._check_masters("certificates cannot be revoked")
         masters = await keeper.ask_all(PROGRESS)
         known = [
             *trust_record.read(keeper.store.view()).issued,
@@ -234,24 +224,7 @@ class CertificateOperations:
             return {}
         raise Unavailable("no leader is responding: the certificate was not recorded")
 
-    async def _check_masters(self, failure: str) -> None:
-        """Raise Conflict while a master runs an older version, or could still be rolled back to one."""
-        store = self._keeper.store
-        with trio.move_on_after(limits.LEVEL_WAIT_SECONDS):  # a new cluster raises its level within a second
-            while store.view().level < kinds.LEVEL:  # noqa: ASYNC110 - raising the level changes no object to watch
-                await trio.sleep(_LEVEL_POLL_SECONDS)
-            return
-        answered = await self._keeper.ask_all(PROGRESS)
-        older = [each.name for each in self._keeper.hosts() if each.role == MASTER and each.name not in answered]
-        if older:
-            raise Conflict(
-                f"{failure} while masters are unreachable or run an older version: upgrade {', '.join(older)}"
-            )
-        raise Conflict(
-            f"{failure} while the masters' upgrade can still be rolled back: try again ten minutes after the upgrade"
-        )
-
-    async def _ask_nodes(self, method: RpcStream[None, None, Received]) -> dict[str, Received | Forbidden]:
+    async def _ask_nodes(self, method: RpcStream[None, None, Received]) -> dict[str, Received]:
         nodes = [each.name for each in self._keeper.hosts() if each.role == NODE]
         return await ask_nodes(self._sessions, nodes, method, None, _NODE_SECONDS)
 
@@ -259,7 +232,7 @@ class CertificateOperations:
 async def _cancel_operations(deps: FeatureDeps, user: str, were_unfinished: set[str]) -> dict[str, list[Any]]:
     """Cancel a revoked user's uncommitted operations, and list them and the committed ones.
 
-    A leader of this release cancels them by itself, and may have finished that already. An earlier one does not.
+    The leader cancels them too, but the response must not depend on whether it has done so yet.
     """
 
     def cancel(operation: Operation, view: View) -> TransactionStep | None:

@@ -20,10 +20,8 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.authorities import Authorities, Step
-from orchestr8.rpc.service import RpcService
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
-from orchestr8.worker.agent import agent
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment
 from tests.simulation.cluster.world import World, authority, world_of
@@ -264,17 +262,6 @@ async def test_a_restored_backup_undoes_neither_a_rotation_nor_a_revocation(auto
         assert list(trust_record.read(view).revoked) == ["jo"] and {each.version for each in own(world)} == {
             (1, Step.DROP)
         }
-
-
-async def test_rotation_is_rejected_while_a_node_runs_an_older_version(
-    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(agent, "NodeTrust", lambda *_: type("Without", (), {"service": RpcService()}))
-    async with world_of(6, masters=1, workers=1) as world:
-        await with_pods(world)
-        status, answer = await call(world, "POST", f"{CERTIFICATES}/rotate")
-        assert (status, answer["message"][-10:]) == (409, "upgrade w1")
-        assert trust_record.read(world.stores()[0].view()).rotation is None
 
 
 async def test_revocation_is_immediate_and_a_new_certificate_works(autojump_clock: MockClock) -> None:

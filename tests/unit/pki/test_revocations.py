@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 
-import msgspec
 import pytest
 
 from orchestr8.pki import ca, certificates, revocations, signers
@@ -17,9 +16,8 @@ AUTHORITY = ca.create(NOW)
 
 @pytest.mark.parametrize("requested_seconds", [None, 600, 3_599, 3_601])
 @pytest.mark.parametrize("clock_behind_seconds", [0, 90])
-@pytest.mark.parametrize("for_older_hosts", [False, True])
 def test_only_certificates_issued_before_the_revocation_are_rejected(
-    requested_seconds: int | None, clock_behind_seconds: int, for_older_hosts: bool
+    requested_seconds: int | None, clock_behind_seconds: int
 ) -> None:
     """``requested_seconds`` is None for a kubeconfig's certificate, and set for one from a signing request."""
     trust, key = Trust(Authorities(AUTHORITY), {"jo": int(NOW.timestamp())}), ca.new_key()
@@ -30,9 +28,8 @@ def test_only_certificates_issued_before_the_revocation_are_rejected(
             pem = certificates.issue(AUTHORITY, key.public_key(), subject, at)
         else:
             request = certificates.signing_request(key, subject)
-            pem = signers.issue(AUTHORITY, request, (), requested_seconds, at, for_older_hosts=for_older_hosts)
-        peer = certificates.as_peer(pem)
-        return trust.is_revoked(msgspec.structs.replace(peer, issued_at=0) if for_older_hosts else peer)
+            pem = signers.issue(AUTHORITY, request, (), requested_seconds, at)
+        return trust.is_revoked(certificates.as_peer(pem))
 
     assert is_revoked("jo", NOW) and not is_revoked("ann", NOW)
     assert not is_revoked("jo", trust.issue_time("jo", NOW - dt.timedelta(seconds=clock_behind_seconds)))

@@ -11,14 +11,12 @@ from typing import NoReturn
 
 import msgspec
 
-from orchestr8 import __version__
 from orchestr8.api import patch as patches
 from orchestr8.api.access.certificates import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
     CertificateSigningRequestStatus,
 )
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import fill
 from orchestr8.api.machinery.conditions import find_condition, transition_time
@@ -49,7 +47,6 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
     options = write_options(request.query)
     content_type = patch_type(request, target.kind) if request.method == "PATCH" else ""
     body = await bodies.read_json(request.body) if content_type else await bodies.read(request)
-    has_other_versions = await _has_other_versions(deps)
     now = to_seconds(deps.clock.now())
 
     hooks = AdmissionHooks(deps, target, request.identity, options.dry_run, options.sent)
@@ -62,7 +59,7 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
         check_preconditions(target, old, new)
         new = await hooks.mutate("UPDATE", old, new, view)
         check_signer("approve", old, request.identity, view)
-        decided = with_decision(old, new.status.conditions, deps.trust, now, for_older_hosts=has_other_versions)
+        decided = with_decision(old, new.status.conditions, deps.trust, now)
         if decided is not old or new.metadata.annotations != old.metadata.annotations:
             decided = with_metadata(decided, annotations=new.metadata.annotations)
             causes = (*objects.validate_update(old, decided), *too_large(decided, codec.size(decided)))
@@ -76,22 +73,11 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
     return Response(body=written.json)
 
 
-async def _has_other_versions(deps: ApiDeps) -> bool:
-    """Return whether a master or a node may run another version, as it does during an upgrade."""
-    masters = (await deps.masters.describe())["masters"]
-    nodes = (each.status.node_info for each in deps.store.view().list(Node))
-    versions = {each.get("version", __version__) for each in masters}
-    versions |= {each.kubelet_version.removeprefix("v") for each in nodes if each is not None and each.kubelet_version}
-    return versions != {__version__}
-
-
 def with_decision(
     old: CertificateSigningRequest,
     conditions: tuple[CertificateSigningRequestCondition, ...],
     trust: Trust,
     now: dt.datetime,
-    *,
-    for_older_hosts: bool,
 ) -> CertificateSigningRequest:
     """Return the request with these conditions, or ``old`` itself if nothing changed. Raises Invalid.
 
@@ -111,7 +97,7 @@ def with_decision(
     should_sign = "Approved" in wanted.keys() - final.keys() and "Failed" not in wanted
     if not should_sign or old.spec.signer_name not in signers.SIGNERS:
         return new
-    return msgspec.structs.replace(new, status=_signed_status(new, trust, now, for_older_hosts))
+    return msgspec.structs.replace(new, status=_signed_status(new, trust, now))
 
 
 def _with_defaults(
@@ -129,7 +115,7 @@ def _reject(reason: str) -> NoReturn:
 
 
 def _signed_status(
-    request: CertificateSigningRequest, trust: Trust, now: dt.datetime, for_older_hosts: bool
+    request: CertificateSigningRequest, trust: Trust, now: dt.datetime
 ) -> CertificateSigningRequestStatus:
     """Return the status with the certificate, or with the reason why it cannot be issued."""
     spec = request.spec
@@ -147,7 +133,5 @@ def _signed_status(
         return msgspec.structs.replace(request.status, conditions=(*request.status.conditions, failed))
     authority = trust.authorities.server if spec.signer_name == signers.KUBELET_SERVING else trust.authorities.signer
     issued_at = trust.issue_time(signers.served_as(spec.request)[0], now)
-    certificate = signers.issue(
-        authority, spec.request, spec.usages, spec.expiration_seconds, issued_at, for_older_hosts=for_older_hosts
-    )
+    certificate = signers.issue(authority, spec.request, spec.usages, spec.expiration_seconds, issued_at)
     return msgspec.structs.replace(request.status, certificate=certificate)
