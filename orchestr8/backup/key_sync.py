@@ -1,4 +1,4 @@
-"""Distributes the recovery key, and each master's backup features, through the cluster's state.
+"""Distributes the recovery key through the cluster's state.
 
 All masters must use the same key, so it is also stored as a Secret in kube-system. If the Secret is missing, a master
 creates it with a compare-and-swap, so that two masters cannot create different keys. A master that joins later reads it
@@ -31,8 +31,8 @@ NAMESPACE = "kube-system"
 KEY_NAME = "orchestr8-recovery-key"
 KEY_TYPE = "orchestr8.io/recovery-key"
 MASTERS_NAME = "orchestr8-masters"
-RESTORE = "restore"  # supports the log entries of a restore
-FEATURES = (RESTORE,)
+# A 0.3.0 master restores only if every other master reports this feature, or has recorded it while it was reachable.
+FEATURES = ("restore",)
 _FIELD = "key"
 _NAMESPACE_EXISTS = Compare(Key("Namespace", "", NAMESPACE), PRESENT)
 
@@ -49,7 +49,7 @@ def shared_key(view: View) -> RecoveryKey | None:
 
 
 def master_features(view: View, master: str) -> frozenset[str]:
-    """Return the features that ``master`` recorded when it last ran. Older versions record none."""
+    """Return the features that ``master`` recorded when it last ran."""
     config_map = view.get(ConfigMap, NAMESPACE, MASTERS_NAME)
     return frozenset(config_map.data.get(master, "").split()) if config_map is not None else frozenset()
 

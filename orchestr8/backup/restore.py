@@ -60,16 +60,14 @@ async def restore(
     keys: Sequence[RecoveryKey],
     *,
     clusters: Sequence[str],
-    check_masters: Callable[[], Awaitable[None]],
     before: Callable[[], Awaitable[BackupEntry]],
     names: NameGenerator,
     report: ReportStep,
 ) -> RestoreResult:
     """Restore the backup in ``path``. ``clusters`` are the fingerprints of all CAs that this cluster has had.
 
-    Nothing was changed if this raises CorruptState, BadRequest (wrong key), Conflict (another cluster's backup, a
-    master that is too old, or an interruption), Unavailable or LimitExceeded. OutcomeUnknown means that the swap was
-    sent but not confirmed.
+    Nothing was changed if this raises CorruptState, BadRequest (wrong key), Conflict (another cluster's backup, or
+    an interruption), Unavailable or LimitExceeded. OutcomeUnknown means that the swap was sent but not confirmed.
     """
     await report(RestoreStep(doing="verifying the backup"))
     verified = await trio.to_thread.run_sync(archive.verify, path, keys)
@@ -78,7 +76,6 @@ async def restore(
             f"this backup belongs to another cluster ({verified.header.cluster[:16]}; this cluster is "
             f"{clusters[-1][:16]}): to restore that cluster, use `orchestr8 master init --restore FILE`"
         )
-    await check_masters()
     dump = VerifiedDump(verified.chunks, verified.digest, functools.partial(_read, path, keys))
     revision, previous = await put_in_place(store, dump, before, names, report)
     get_logger().warning("restored", backup=path.name, revision=revision, saved=previous.name)

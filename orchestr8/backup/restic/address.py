@@ -1,7 +1,6 @@
 """Addresses of backup targets, and the paths and passwords of the repositories in them. Pure.
 
-Users may write an address in restic's syntax, but only our own syntax is stored. Nodes of earlier releases therefore
-either understand a stored address in the same way, or reject its options.
+Users may write an address in restic's syntax, but only our own syntax is stored.
 """
 
 from __future__ import annotations

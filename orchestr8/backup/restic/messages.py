@@ -1,7 +1,7 @@
 """The backup streams that workers serve to masters.
 
 A node reports progress at least every ten seconds. A failure is the stream's error, and closing the stream stops the
-work. ``backup.list`` returns only complete backups, oldest first. Earlier releases leave a TrialReport empty.
+work. ``backup.list`` returns only complete backups, oldest first.
 """
 
 from __future__ import annotations
@@ -126,14 +126,10 @@ class PruneRequest(ListRequest, frozen=True, kw_only=True):
 
 
 class VerifyRequest(ListRequest, frozen=True, kw_only=True):
-    """A corrupt database fails the request, unless the claim's backup command has left a sound copy to replace it.
-
-    Without ``may_stream``, a node of an earlier release fails if the backup is larger than its spare space.
-    """
+    """A corrupt database fails the request, unless the claim's backup command has left a sound copy to replace it."""
 
     backup: BackupRecord
     has_backup_command: bool = False
-    may_stream: bool = True
 
 
 class RestoreRequest(ReplaceRequest, frozen=True, kw_only=True):
@@ -172,7 +168,7 @@ class ResticResponse(ResticProgress, Generic[T], frozen=True):
 
 
 class RestoreUpdate(ResticProgress, frozen=True):
-    """After ``staged`` or ``mounted``, the node waits for a RestoreConsent. Earlier releases omit ``left_out``."""
+    """After ``staged`` or ``mounted``, the node waits for a RestoreConsent."""
 
     staged: bool = False
     mounted: bool = False
@@ -242,7 +238,7 @@ def segment_of(position: int) -> int:
 
 BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[BackupRecord]]("backup.create", MASTERS)
 BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
-# The keys of the result are the IDs of the deleted backups. Released workers send none.
+# The keys of the result are the IDs of the deleted backups.
 BACKUP_PRUNE = RpcStream[PruneRequest, None, ResticResponse[dict[str, None]]]("backup.prune", MASTERS)
 BACKUP_VERIFY = RpcStream[VerifyRequest, None, ResticResponse[TrialReport]]("backup.verify", MASTERS)
 BACKUP_RESTORE = RpcStream[RestoreRequest, RestoreConsent, RestoreUpdate]("backup.restore", MASTERS)

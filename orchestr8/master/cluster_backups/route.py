@@ -154,7 +154,6 @@ class BackupHandler:
                     path,
                     keys,
                     clusters=self.keeper.clusters,
-                    check_masters=self._peers.check_restore,
                     before=lambda: self.keeper.before_restore(spare=path.name),
                     names=self._names,
                     report=report,

@@ -92,7 +92,7 @@ async def test_masters_agree_on_an_existing_recovery_key(tmp_path: Path) -> None
     assert {each.key_sync.keys[0] for each in keepers} == {agreed}
     assert recovery_keys.load(tmp_path / "m2" / "pki") == (agreed,)
     assert set(recovery_keys.load(tmp_path / "m3" / "pki")) >= {OTHER_KEY}, "the key of older backups was thrown away"
-    assert all(key_sync.RESTORE in key_sync.master_features(state.view(), name) for name in names)
+    assert all("restore" in key_sync.master_features(state.view(), name) for name in names)
 
 
 async def test_corrupt_key_in_the_store_is_repaired(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ import trio
 
 from orchestr8.backup import archive, recovery_keys
 from orchestr8.backup.manager import BackupManager
-from orchestr8.backup.peers import MasterFeatures, restore_obstacles
 from orchestr8.backup.restore import RestoreStep, restore
 from orchestr8.errors import BadRequest, Conflict, CorruptState, LimitExceeded, NotFound, Orchestr8Error, Unavailable
 from orchestr8.store.command import StageChunk, SwapState, Txn
@@ -31,12 +30,8 @@ class Stand:
         self.clusters = self.keeper.clusters
         self.reported: list[RestoreStep] = []
         self.names = NameGenerator(random.Random(1))
-        self.masters: Orchestr8Error | None = None
 
     async def restore(self, path: Path, *keys: recovery_keys.RecoveryKey) -> str:
-        async def check() -> None:
-            if self.masters is not None:
-                raise self.masters
 
         async def tell(step: RestoreStep) -> None:
             self.reported.append(step)
@@ -46,7 +41,6 @@ class Stand:
             path,
             keys or self.keeper.key_sync.keys,
             clusters=self.clusters,
-            check_masters=check,
             before=lambda: self.keeper.before_restore(path.name),
             names=self.names,
             report=tell,
@@ -117,14 +111,6 @@ async def test_corrupt_foreign_or_undecryptable_backup_is_rejected_up_front(stan
     assert (stand.store.revision, stand.keeper.directory.names()) == (revision, made)
 
 
-async def test_outdated_master_is_reported_before_any_change(stand: Stand) -> None:
-    stand.masters = Conflict("master m3 runs an older version")
-    revision, made = stand.store.revision, stand.keeper.directory.names()
-    with pytest.raises(Conflict, match="m3"):
-        await stand.restore(stand.keeper.directory.find("latest"))
-    assert (stand.store.revision, stand.keeper.directory.names()) == (revision, made)
-
-
 async def test_interrupted_restore_is_repeated_with_the_same_backup(stand: Stand) -> None:
     wanted = stand.keeper.directory.find("latest")
     stand.store.refuse = lambda command: Unavailable("no leader") if isinstance(command, SwapState) else None
@@ -157,23 +143,3 @@ async def test_conflicts_are_retried_a_limited_number_of_times(stand: Stand) -> 
     stand.store.refuse = lambda command: Conflict("a new leader") if isinstance(command, StageChunk) else None
     with pytest.raises(Conflict):
         await stand.restore(stand.keeper.directory.find("latest"))
-
-
-CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1", frozenset())
-
-
-@pytest.mark.parametrize(
-    "answers, recorded, complaints",
-    [
-        ({}, {}, []),
-        ({"m2": CAN, "m3": CAN}, {}, []),
-        ({"m2": CAN, "m3": CANNOT}, {}, ["m3 runs version 0.1"]),
-        ({"m2": False, "m3": CAN}, {"m2": {"restore"}}, ["m2 runs an older version"]),
-        ({"m2": None, "m3": CAN}, {"m2": {"restore"}}, []),
-        ({"m2": None, "m3": False}, {}, ["m2 is unreachable", "m3 runs an older version"]),
-    ],
-)
-def test_every_master_must_support_restore(answers: dict, recorded: dict, complaints: list[str]) -> None:
-    obstacles = restore_obstacles(answers, {name: frozenset(features) for name, features in recorded.items()})
-    assert len(obstacles) == len(complaints)
-    assert all(complaint in text for complaint, text in zip(complaints, obstacles, strict=True))
