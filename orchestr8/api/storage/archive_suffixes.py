@@ -32,7 +32,7 @@ def encode_notes(notes: ArchiveNotes) -> bytes:
 
 
 def decode_notes(last_bytes: bytes) -> ArchiveNotes | None:
-    """Return the notes in the last ``NOTES_BYTES`` of a download, or None if its master is too old to send them."""
+    """Return the notes in the last ``NOTES_BYTES`` of a download, or None if it has none."""
     try:
         if last_bytes.startswith(_NOTES_MARK):
             return msgspec.json.decode(last_bytes.removeprefix(_NOTES_MARK).rstrip(b"\0"), type=ArchiveNotes)

@@ -1,6 +1,6 @@
 """A typed view of the ``csi`` source of a PersistentVolume or a pod's volume. Pure.
 
-The object classes keep the source as a dict, because released clients read it that way, and released masters stored it
+The object classes keep the source as a dict, because users' programs read it that way, and earlier releases stored it
 without validation. Source: the Kubernetes API reference, "CSIPersistentVolumeSource" and "CSIVolumeSource".
 """
 

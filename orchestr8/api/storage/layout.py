@@ -11,14 +11,14 @@ from orchestr8.api.storage.host_directory import HostDirectory, host_directory_o
 from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, volume_export
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume, is_locally_provisioned
 
-TRASH_FEATURE = "VolumeTrash"  # the worker keeps deleted data and serves the streams that replace a volume
+TRASH_FEATURE = "VolumeTrash"  # declared by every worker, so only a node without one lacks it
 RESTIC_FEATURE = "VolumeBackups"  # restic is installed
-WAL_FEATURE = "PointInTimeRecovery"  # the worker archives and restores WAL, and restores from snapshots
+WAL_FEATURE = "PointInTimeRecovery"  # the worker can archive and restore WAL, which needs restic
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
-NOCOW_FEATURE = "NoCowVolumes"  # they are overwritten in place, and the node reports the older ones that are not
+NOCOW_FEATURE = "NoCowVolumes"  # accompanies DISK_FEATURE, because masters of 0.3.0 check it
 HOST_DIRECTORY_FEATURE = "HostDirectoryVolumes"  # the worker backs up and restores a directory that a user chose
-# Annotation of a volume: the nodes, separated by commas, whose copy was created without NOCOW_FEATURE.
+# Annotation of a volume: the nodes, separated by commas, whose copy is not overwritten in place.
 OUTDATED_LAYOUT_ON = "orchestr8.io/outdated-layout-on"
 OUTDATED_LAYOUT, CURRENT_LAYOUT = "outdated-layout", "current-layout"  # a node's reports on its copy
 BTRFS, EXT4 = "btrfs", "ext4"

@@ -35,7 +35,7 @@ class TrashItem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class TrashListRequest(msgspec.Struct, frozen=True, kw_only=True):
     """``measure`` asks for sizes, which requires reading every directory. ``export`` selects that export's trash.
 
-    The other fields select entries if they are set. Released workers ignore them.
+    The other fields select entries if they are set.
     """
 
     measure: bool = False
@@ -51,13 +51,10 @@ class TrashListRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TrashListResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """One page. The newest entries come first, because a released master reads only one page.
-
-    A released worker omits ``more``, and sends nothing but the newest page.
-    """
+    """One page. The newest entries come first, because a master reads only a limited number of pages."""
 
     items: tuple[TrashItem, ...]
-    more: bool | None = None
+    more: bool = False
 
 
 class TrashPurgeRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,4 +89,5 @@ def data_uids(volume: PersistentVolume) -> set[str]:
 
 
 def has_trash(node: Node) -> bool:
+    """Return False for a node whose worker has never registered."""
     return TRASH_FEATURE in node.status.declared_features

@@ -30,7 +30,7 @@ DIRECTORY_CREATED = "orchestr8.io/made"
 BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or restored: the deadline and the reason
 # Annotation of a moved or restored volume: the nodes, separated by commas, that still have to trash their old copy.
 STALE_ON = "orchestr8.io/stale-on"
-LEFT_ON = "orchestr8.io/left-on"  # what released masters write instead; released workers respond by erasing the copy
+LEFT_ON = "orchestr8.io/left-on"  # what earlier releases stored instead, for a single node
 # Volume annotation, "NODE=REASON,...": the reason for the trash entry of a node's old copy, unless the data was moved.
 OLD_COPIES = "orchestr8.io/old-copies"
 DISCARDED = "discarded"  # the reason for a second copy that is no longer needed

@@ -39,7 +39,6 @@ from orchestr8.master.ingress.holds import run_holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
-_CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim, for a leader of an earlier release
 _STOP_SECONDS, _START_SECONDS, _RESEND_SECONDS = 120.0, 300.0, 5.0
 
 
@@ -165,7 +164,6 @@ class _Upgrade:
         if storage_class == DISK_CLASS and read_replication(volume) is not None:  # after `volume protect`
             storage_class = REPLICATED_CLASS
         claim = objects.new_claim(old_claim, new.claim, storage_class, facts)
-        claim["metadata"]["annotations"][_CREATED_BY] = self._run.operation.id
         await session.create(claim, dry_run=True)
         await session.client.request("DELETE", session.target(CLAIM, old.claim), dryRun="All")
         await session.client.request("PATCH", session.target("Deployment", old.name), {}, MERGE_PATCH, dryRun="All")
@@ -258,8 +256,7 @@ class _Upgrade:
 
     async def _finish(self) -> None:
         def resume_backups(live: Document) -> Document:
-            own = (backup_policy.ENABLED, _CREATED_BY)
-            annotations = {key: value for key, value in annotations_of(live).items() if key not in own}
+            annotations = {key: value for key, value in annotations_of(live).items() if key != backup_policy.ENABLED}
             annotations |= {backup_policy.ENABLED: state.backup_setting} if state.backup_setting else {}
             return live | {"metadata": live["metadata"] | {"annotations": annotations}}
 

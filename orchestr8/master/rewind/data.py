@@ -13,7 +13,7 @@ from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashEntry
 from orchestr8.api.storage.trash_messages import TrashListRequest
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
-from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
+from orchestr8.errors import Conflict, NotFound, Unavailable
 from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.storage import listing
@@ -89,8 +89,7 @@ class ClaimVersions:
                 self._entries.append(item.entry)
                 self._nodes[item.entry.id] = item.node if origin.layout.export is None else ""
                 if origin.layout.fs_type == BTRFS:
-                    with suppress(BadRequest):  # from a released worker, which looks for a volume with the entry's ID
-                        await self._list(item.node, item.entry.id, item.entry)
+                    await self._list(item.node, item.entry.id, item.entry)
         return self
 
     async def choose(self, at: dt.datetime) -> EarlierClaimData | None:

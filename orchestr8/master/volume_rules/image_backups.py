@@ -16,7 +16,7 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import ConfigMap
-from orchestr8.api.images.loaded_image import BACKUP_FEATURE, FAILED, FETCHING, LOADED, LoadedImage
+from orchestr8.api.images.loaded_image import FAILED, FETCHING, LOADED, LoadedImage
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.backup.ownership import OWNED
@@ -140,9 +140,7 @@ def is_missing(view: View, image: LoadedImage) -> bool:
 def capable_nodes(view: View) -> tuple[str, ...]:
     """Return the ready nodes that can back up and restore images."""
     nodes = (node for node in view.list(Node) if node.is_ready)
-    return tuple(
-        node.metadata.name for node in nodes if {BACKUP_FEATURE, RESTIC_FEATURE} <= set(node.status.declared_features)
-    )
+    return tuple(node.metadata.name for node in nodes if RESTIC_FEATURE in node.status.declared_features)
 
 
 def needed_jobs(view: View, now: dt.datetime) -> Iterator[ImageJob]:

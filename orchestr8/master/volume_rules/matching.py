@@ -164,7 +164,7 @@ def hostname_of(node: Node) -> str:
 
 
 def disk_bytes(node: Node) -> int:
-    """Return the disk space that the node can allocate to volumes; 0 if its version does not support them."""
+    """Return the disk space that the node can allocate to volumes; 0 if its worker has never registered."""
     if storage.VOLUMES_PATH not in node.metadata.annotations:
         return 0
     amounts = node.status.allocatable or node.status.capacity

@@ -24,7 +24,7 @@ PERIODIC_PREFIX = "periodic-"  # of the snapshots that a node takes by itself wh
 
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The volume to replace. A released master sends only ``name``."""
+    """The volume to replace."""
 
     name: str
     layout: VolumeLayout = VolumeLayout()
@@ -47,7 +47,7 @@ class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):
 
 class UsageRequest(msgspec.Struct, frozen=True):
     export: NfsExport | None = None
-    after: str = ""  # the node reports the next USAGE_PAGE_NAMES volumes by name; released workers ignore it
+    after: str = ""  # the node reports the next USAGE_PAGE_NAMES volumes by name
 
 
 class UploadEnd(msgspec.Struct, frozen=True):
@@ -106,7 +106,7 @@ class TrimmedSnapshot(msgspec.Struct, frozen=True):
 
 class SnapshotQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     volume: str = ""  # selects the snapshots of its current data, or all snapshots on the node if it is empty
-    entry: str = ""  # selects those of a trash entry instead; released workers ignore it
+    entry: str = ""  # selects those of a trash entry instead
 
 
 class SnapshotListing(msgspec.Struct, frozen=True):

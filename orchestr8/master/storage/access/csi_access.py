@@ -144,7 +144,7 @@ async def _wait_scheduled(deps: FeatureDeps, pod: Pod) -> Pod:
             await trio.sleep(_POLL_SECONDS)
             pod = deps.store.view().get(Pod, pod.metadata.namespace, pod.metadata.name) or pod
         if CSI_FEATURE not in node.status.declared_features:
-            raise BadRequest(f"node {node.metadata.name} cannot mount CSI volumes: upgrade it")
+            raise BadRequest(f"node {node.metadata.name} cannot mount CSI volumes: set worker.kubelet_dir on it")
         check_has_restic(node)
         return pod
     scheduled = find_condition(pod, "PodScheduled")

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, class_export, volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
 from orchestr8.master.volume_rules.matching import allows_node, is_reachable_from, node_holding
 from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.view import View
@@ -76,11 +74,7 @@ def known_exports(view: View) -> list[tuple[NfsExport, Node | None]]:
 
 
 def _cannot_reach(node: Node, server: str) -> bool:
-    if node.status.unreachable_nfs_servers is not None:
-        return server in node.status.unreachable_nfs_servers
-    # Release 961f5a10 lacks the field: its workers do not set it, and its masters drop it.
-    problems = find_condition(node, DRIVER_PROBLEM_CONDITION)
-    return problems is not None and f"NFS server {server} " in (problems.message or "")
+    return server in (node.status.unreachable_nfs_servers or ())
 
 
 def _lacks_restic(node: Node) -> bool:

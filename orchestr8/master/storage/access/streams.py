@@ -52,8 +52,6 @@ async def read_usage(sessions: StreamOpener, node: str, export: NfsExport | None
     for _ in range(_USAGE_PAGES_MAX):
         after = max(used, default="")
         page = await call_node(sessions, node, VOLUME_USAGE, UsageRequest(export, after))
-        if page and min(page) <= after:
-            raise Unavailable(f"node {node} reports only its first {USAGE_PAGE_NAMES} volumes: upgrade it")
         used.update(page)
         if len(page) < USAGE_PAGE_NAMES:
             return used

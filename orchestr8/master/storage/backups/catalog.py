@@ -72,7 +72,7 @@ async def read_repository(
 
 def check_has_restic(node: Node) -> None:
     if RESTIC_FEATURE not in node.status.declared_features:
-        raise BadRequest(f"node {node.metadata.name} is too old or has no usable restic: {_GET_RESTIC}")
+        raise BadRequest(f"node {node.metadata.name} has no usable restic: {_GET_RESTIC}")
 
 
 async def _read_on_master(
@@ -103,7 +103,7 @@ async def _read_on_master(
             return await read(restic)
     raise Unavailable(
         f"this master cannot list the backups, and no node can send it their files ({'; '.join(problems)}): check that "
-        f"a ready worker of this version has {target.path}"
+        f"a ready worker has {target.path}"
     )
 
 

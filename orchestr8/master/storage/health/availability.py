@@ -177,7 +177,7 @@ def _node_outage(node: Node | None) -> tuple[str, dt.datetime | None]:
 
 
 def _is_reported_missing(pods: Sequence[Pod], claimed: ClaimedVolume) -> bool:
-    """Return whether a worker failed to mount the volume. Released workers report this only in the pod's message."""
+    """Return whether a worker failed to mount the volume. Workers report this only in the pod's message."""
     words = f"persistentvolume {claimed.volume.metadata.name!r} is missing"
     return any(pod.status.phase == "Pending" and words in (pod.status.message or "") for pod in pods)
 

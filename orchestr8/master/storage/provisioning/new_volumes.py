@@ -63,7 +63,7 @@ def choose_node(
                 "`orchestr8 doctor` for how to get btrfs"
             )
         return (
-            f"{subject} create {layout.fs_type} volumes: that needs a current worker, loop devices and the file "
+            f"{subject} create {layout.fs_type} volumes: that needs loop devices and the file "
             "system's tools; see `orchestr8 doctor`"
         )
     fitting = [each for each in capable if free_bytes(volumes, each) >= layout.reserved_bytes]

@@ -7,7 +7,6 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
-from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.nas import NfsExport, class_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import StorageClass, class_of
@@ -58,8 +57,6 @@ def provision_copy(
             f"the data source has a size of {quantity.format_bytes(source.size_bytes)}, but the claim requests "
             f"{storage_of(claim)}: create the claim again with a larger request"
         )
-    elif TRASH_FEATURE not in source.node.status.declared_features:  # introduced together with cloning
-        problem = f"the worker on node {source.node.metadata.name} is too old to clone volumes: upgrade it"
     else:
         return _provision_local(plan, claim, storage_class, source.node, source.location)
     plan.record_event(claim, "Warning", "ProvisioningFailed", problem)
@@ -86,8 +83,7 @@ def _provision_local(
     if is_replicated_class(storage_class):
         volume = with_new_replication(volume, chosen.metadata.name, plan.view.revision)
     if clone_from:
-        # An older leader binds the claim before the copy is complete. DIRECTORY_CREATED then stops the node from
-        # starting pods on an empty volume.
+        # DIRECTORY_CREATED stops the node from creating an empty directory in place of the copy.
         marks = {CLONE_FROM: clone_from, storage.DIRECTORY_CREATED: "yes"}
         volume = with_metadata(volume, annotations={**volume.metadata.annotations, **marks})
         plan.record_event(claim, "Normal", "Provisioning", f"copying the data on node {chosen.metadata.name}")

@@ -178,7 +178,7 @@ def choose_class(
     if not layout.features <= set(node.status.declared_features):
         return ClassChoice(plain, f"node {name} cannot create btrfs volumes: see `orchestr8 doctor`")
     if growth.spare_disk_bytes(node) is None:
-        return ClassChoice(plain, f"node {name} does not report its free space: upgrade it and the masters")
+        return ClassChoice(plain, f"node {name} does not report its free space")
     chosen = growth.with_growth(rules.with_class(claim, storage.DISK_CLASS))
     limits = SizeLimits(view, claim, chosen, BTRFS, (node,), volumes)
     size_bytes = max(layout.size_bytes, _FIRST_SIZE_BYTES) if growth.grows(chosen) else layout.size_bytes

@@ -68,7 +68,7 @@ def database_on(view: View, namespace: str, database: Database, claim: str, imag
 
 
 def wal_node(view: View, volume: PersistentVolume | None) -> str:
-    """Return the volume's node if it is ready and new enough, or ""."""
+    """Return the volume's node if it is ready and can archive WAL, or ""."""
     is_present = volume is not None and storage.RESTORE_PENDING not in volume.metadata.annotations
     node = node_holding(volume, view.list(Node)) if volume is not None and is_present else None
     return node.metadata.name if node and node.is_ready and WAL_FEATURE in node.status.declared_features else ""

@@ -63,8 +63,6 @@ from orchestr8.store.view import View
 _NODE_SECONDS = 120.0
 _STOP_MARGIN_SECONDS = 120.0
 _POLL_SECONDS = 0.2
-# A master of an earlier release runs a rollback within its request, and may still be at work.
-_ADOPT_AFTER = dt.timedelta(seconds=150)
 _REVISION_LABEL = "controller-revision-hash"
 _FIELD_MANAGER = "orchestr8-rollback"
 _UNCHANGED = "Its data and template are unchanged"
@@ -228,9 +226,8 @@ def orphaned_lock_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
         else:
             rollbacks.setdefault((claim.namespace or "", record), []).append(volume)
     for (namespace, record), volumes in rollbacks.items():
-        is_due = deps.clock.now() - record.started_at >= _ADOPT_AFTER
         # A restore of the cluster's state may have brought the lock back, although the data is newer.
-        if is_due and not predates_restore(view, record.store_revision):
+        if not predates_restore(view, record.store_revision):
             shown_as = OperationSpec(ROLLBACK, record.workload)
             perform = partial(_adopt, deps, namespace, volumes, record)
             yield LeaderJob((namespace, record), perform, namespace, shown_as=shown_as)

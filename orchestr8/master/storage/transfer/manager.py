@@ -21,7 +21,7 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
-from orchestr8.api.storage.layout import WAL_FEATURE, VolumeLayout, layout_of
+from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import TrashListRequest
@@ -138,7 +138,7 @@ class VolumeDataManager:
 
     @asynccontextmanager
     async def read(self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[ReadChunk]:
-        """Stream a claim's current data as an archive, even while pods use it. An older node sends no notes."""
+        """Stream a claim's current data as an archive, even while pods use it."""
         request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
         node = bound.node.metadata.name
         async with volume_rpc.VOLUME_READ.open_on(self._sessions, node, request) as stream:
@@ -205,8 +205,6 @@ class VolumeDataManager:
         If the node has no data for the volume, its pods are just waiting for it.
         """
         node, (repository, backup) = to.node.metadata.name, source
-        if (backup.replay or backup.snapshot_of) and WAL_FEATURE not in to.node.status.declared_features:
-            raise BadRequest(f"node {node} is too old to restore to a point in time: run `orchestr8 upgrade`")
         fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
         request = RestoreRequest(**fields, repository=repository, backup=backup)
 

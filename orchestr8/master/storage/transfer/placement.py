@@ -20,7 +20,6 @@ from orchestr8.api.storage.host_directory import host_directory_of
 from orchestr8.api.storage.layout import (
     BTRFS,
     HOST_DIRECTORY_FEATURE,
-    NOCOW_FEATURE,
     RESTIC_FEATURE,
     VolumeLayout,
     layout_of,
@@ -152,8 +151,6 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     record = read_replication(bound.volume)
     if to.node.metadata.name == source and to.storage_class is None:
         if needs_conversion(view, bound.volume):
-            if NOCOW_FEATURE not in to.node.status.declared_features:
-                raise BadRequest(f'node {source} cannot convert "{claim.name}" because it is too old: upgrade it')
             return to
         if not node_name and not class_name:
             raise BadRequest(f'"{claim.name}" needs no conversion: no node has reported an outdated layout')
@@ -212,11 +209,11 @@ def _node_problem(
     if not node.is_ready:
         return f"node {name} is not ready"
     if not rules.disk_bytes(node):
-        return f"node {name} does not support volumes because its version is too old: upgrade it"
+        return f"node {name} has not reported any disk space for volumes: see `orchestr8 doctor --all`"
     if RESTIC_FEATURE in missing:
-        return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
+        return f"node {name} cannot read backups: install restic 0.18 or newer on it"
     if NFS_FEATURE in missing:
-        return f"node {name} cannot manage NFS volumes: upgrade it"
+        return f"node {name} cannot manage NFS volumes, because it runs in an unprivileged container"
     if HOST_DIRECTORY_FEATURE in missing:
         return f"node {name} cannot use a directory as a volume: upgrade it"
     if missing == {REPLICATION_FEATURE}:

@@ -16,7 +16,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.api.storage.layout import BTRFS, TRASH_FEATURE, layout_of
+from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
@@ -287,7 +287,7 @@ class ClaimRestore:
         if (present := sources.present_volume(view, self._namespace, self._claim)) is not None:
             lock_steps.check_unused(view, (present,))
         kept_in = f"the directory {REPLACED_PREFIX}TIME in the volume"
-        plan = RestorePlan(node="", previous_node="", pods=[], keeps_data=True, keeps_files_in=kept_in)
+        plan = RestorePlan(node="", previous_node="", pods=[], keeps_files_in=kept_in)
         point, note = await self._choose(params, None)
         if point.backup.replay or point.backup.snapshot_of:
             raise BadRequest("a CSI volume can be restored only from a plain backup: name an earlier one by its ID")
@@ -386,11 +386,6 @@ class ClaimRestore:
 
     def _plan(self, volume: PersistentVolume, to: Destination) -> RestorePlan:
         view = self._deps.store.view()
-        is_on_old_worker = TRASH_FEATURE not in to.node.status.declared_features and placement.is_on(
-            view, volume, to.node
-        )
-        if is_on_old_worker:  # it rejects an upload while pods use the volume
-            lock_steps.check_unused(view, (volume,))
         lock_steps.check_replaceable(view, (volume,), is_plan=True)
         requests = ((each.spec.type, each.spec.target) for each in unfinished_requests(view, self._namespace))
         return RestorePlan(
@@ -398,7 +393,6 @@ class ClaimRestore:
             previous_node=storage.node_of(volume) if to.layout.export is None else "",
             keeps_files_in="the trash" if to.layout.export is not None else "",
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
-            keeps_data=not is_on_old_worker,
             has_snapshots=layout_of(volume).fs_type == BTRFS and bool(storage.node_of(volume)),
             is_replicated=placement.will_be_replicated(volume, None),
             is_moving=(MOVE, self._claim) in requests,

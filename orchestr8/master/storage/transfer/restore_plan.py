@@ -10,12 +10,12 @@ from orchestr8.api.storage.file_notes import FileNotes
 
 
 class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a restore does. ``pods`` are restarted, and ``keeps_data`` is false if the node is too old for a trash."""
+    """What a restore does. ``pods`` are restarted."""
 
     node: str
     previous_node: str
     pods: list[str]
-    keeps_data: bool
+    keeps_data: bool = True  # the command line and the dashboard of 0.3.0 read it
     source: str = ""
     at: dt.datetime | None = None
     size_bytes: int | None = None

@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/trash to administrators.
 
-GET     trash           {items, problems, nodesWithoutTrash}
+GET     trash           {items, problems}
 DELETE  trash/NODE/ID   permanently delete one entry (query: export=HOST:/PATH for an export's trash)
 """
 
@@ -10,8 +10,8 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.trash_entry import TrashOrigin
-from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest, has_trash
-from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest
+from orchestr8.errors import Forbidden, NotFound
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Send, StreamResponse, json_response
@@ -31,23 +31,20 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
 
     async def send_list(send: Send) -> None:
         survey = await survey_trash(view, deps.sessions, TrashListRequest(measure=True))
-        too_old = [node.metadata.name for node in view.list(Node) if not has_trash(node)]
-        await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": too_old}))
+        # The command line of 0.3.0 requires "nodesWithoutTrash".
+        await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": []}))
 
     match call.request.method, call.rest:
         case "GET", []:
             return StreamResponse(send_list)
         case "DELETE", [name, entry]:
-            node = view.get(Node, "", name)
-            if node is None:
+            if view.get(Node, "", name) is None:
                 raise NotFound(f'node "{name}" not found')
-            if not has_trash(node):
-                raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
             exports = {export.address: export for export, _ in known_exports(view)}
             purge = TrashPurgeRequest(entry=entry, export=exports.get(call.request.query.text("export")))
             query = TrashListRequest(entry=entry, export=purge.export)
             listed = (await call_node(deps.sessions, name, TRASH_LIST, query)).items
-            unknown = TrashOrigin(volume="", reason="")  # a released worker lists only its newest entries
+            unknown = TrashOrigin(volume="", reason="")  # the node reports a missing entry when it is asked to purge it
             origin = next((each.entry.origin for each in listed if query.selects(each.entry)), unknown)
             await purge_entry(deps, name, purge, origin, call.identity.user)
             return json_response({})

@@ -43,10 +43,7 @@ async def survey_trash(
             for _ in range(_PAGES_MAX):
                 page = await receive_response(stream, node)
                 timeout.deadline = trio.current_time() + seconds
-                selected = (item for item in page.items if query.selects(item.entry))  # a released worker sends all
-                items.extend(msgspec.structs.replace(item, node=node, export=export) for item in selected)
-                if page.more is None and len(page.items) >= TRASH_PAGE_ITEMS:
-                    return f"node {node} lists only the newest {TRASH_PAGE_ITEMS} entries: upgrade it"
+                items.extend(msgspec.structs.replace(item, node=node, export=export) for item in page.items)
                 if not page.more:
                     return ""
         return f"only the newest {_PAGES_MAX * TRASH_PAGE_ITEMS} entries are listed: purge some to see the others"

@@ -11,7 +11,6 @@ import pytest
 import trio
 
 from orchestr8.api.core.configuration import Secret
-from orchestr8.api.images.loaded_image import BACKUP_FEATURE
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.backup.key_sync import KEY_NAME
@@ -30,7 +29,7 @@ from tests.support.store.build import filled
 
 NOW = dt.datetime(2026, 11, 24, tzinfo=dt.UTC)
 BUILT = "localhost/shop/web:0123456789abcdef"
-FEATURES = (RESTIC_FEATURE, BACKUP_FEATURE)
+FEATURES = (RESTIC_FEATURE,)
 
 
 def image(digest, name=BUILT, **states):
@@ -55,7 +54,7 @@ class World:
         self.store, self.deps = api.store, dataclasses.replace(api.deps, sessions=self)
         metadata = ObjectMeta(name=KEY_NAME, namespace="kube-system")
         key = Secret(metadata=metadata, data={"key": RecoveryKey(bytes(32)).text().encode()})
-        for each in (key, TARGET, node("w1"), node("w2", features=FEATURES), *objects):
+        for each in (key, TARGET, node("w1", features=()), node("w2", features=FEATURES), *objects):
             self.store.put(each)
         self.calls, self.error = [], None
 

@@ -26,7 +26,7 @@ def node(name, servers=None, message=""):
         (("nas",), "any wording", "w2"),
         (("nas2",), NOT_RESPONDING, "w1"),
         ((), NOT_RESPONDING, "w1"),
-        (None, NOT_RESPONDING, "w2"),  # a released worker has only the message
+        (None, NOT_RESPONDING, "w1"),
         (None, "", "w1"),
     ],
 )

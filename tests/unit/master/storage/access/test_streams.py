@@ -26,9 +26,9 @@ async def test_volume_beyond_the_first_page_is_found(send_page):
     assert [await has_volume_data(sessions, "w1", name) for name in (NAMES[-1], "pvc-x")] == [True, False]
 
 
-async def test_truncated_list_of_a_released_worker_does_not_prove_that_data_is_missing(send_page):
+async def test_repeated_page_does_not_prove_that_data_is_missing(send_page):
     sessions = LocalSessions(w1={"volume.usage": lambda peer, params, stream: send_page(peer, {}, stream)})
-    with pytest.raises(Unavailable, match="only its first 1000 volumes: upgrade it"):
+    with pytest.raises(Unavailable, match="reports more than 1000 volumes"):
         await has_volume_data(sessions, "w1", NAMES[-1])
 
 

@@ -478,7 +478,7 @@ async def test_node_without_restic_is_reported(world: World, autojump_clock: Moc
     world.store.put(objects.node("w1"))
     world.add("data")
     assert await world.lead(2 * MINUTE) == []
-    assert "node w1 is too old or has no usable restic" in world.health().error
+    assert "node w1 has no usable restic" in world.health().error
 
 
 @fixes("VolumeBackupMissing", "VolumeBackupOld", "VolumeBackupFailed", "VolumeVerificationFailed")

@@ -137,7 +137,7 @@ def test_claim_gets_snapshots_once_its_node_is_known(request_size, size):
     ("obstacle", "words"),
     [
         (worker(features=(layout.DISK_FEATURE,)), "cannot create btrfs"),
-        (worker(spare=""), "upgrade it"),
+        (worker(spare=""), "does not report its free space"),
         (worker(spare="1Gi"), "too little free disk space"),
         (worker(disk="1100Mi"), "too little free disk space"),
         (quota({"disk.storageclass.storage.k8s.io/persistentvolumeclaims": "0"}), "exceeded quota"),

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.layout import CURRENT_LAYOUT, NOCOW_FEATURE, OUTDATED_LAYOUT
+from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.nodes.reports import volume_report_step
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.store.command import Txn
-from tests.support.volumes.protectable import VOLUME, ProtectableClaim, node
+from tests.support.volumes.protectable import VOLUME, ProtectableClaim
 
 COMMAND = "orchestr8 volume move data -n default --convert --stop-pods"
 
@@ -42,18 +41,13 @@ async def test_only_the_nodes_that_store_a_volume_raise_and_withdraw_its_warning
 
 
 @pytest.mark.parametrize("is_replicated", [False, True])
-async def test_a_move_in_place_converts_an_outdated_volume_on_an_upgraded_node(is_replicated, autojump_clock):
+async def test_a_move_in_place_converts_an_outdated_volume(is_replicated, autojump_clock):
     world = ProtectableClaim()
     if is_replicated:
         world.replicate()
     assert "needs no conversion" in (await world.post("move", stopPods=True))["error"]
     report(world, "w1", OUTDATED_LAYOUT)
-    assert "too old: upgrade it" in (await world.post("move", stopPods=True))["error"]
     assert is_warned(world) and world.calls == []
-
-    old = node("w1")
-    features = (*old.status.declared_features, NOCOW_FEATURE)
-    world.store.put(replace(old, status=replace(old.status, declared_features=features)))
     assert await world.post("move", stopPods=True) == {"bytes": 4, "node": "w1", "isReplicated": is_replicated}
     assert world.calls == [("w1", "volume.read"), ("w1", "volume.write")] and not is_warned(world)
     assert storage.stale_nodes(world.volume) == ({"w2"} if is_replicated else set())

@@ -165,7 +165,7 @@ async def test_approval_does_not_outlive_its_namespace(api, autojump_clock):
     assert await restored(api) == []
 
 
-async def test_owning_namespace_needs_no_approval_which_a_released_master_cannot_give(api, autojump_clock):
+async def test_owning_namespace_needs_no_approval(api, autojump_clock):
     await shop_with_trashed_data(api)
     await delete_claim(api)
     await create_claim(api, {UNDELETE: "pvc-data"})
