@@ -38,7 +38,7 @@ class NoQuorum(Unavailable):
 class MasterReplaced(NoQuorum):
     """The cluster was recovered or restored without this master. Send the request to another master.
 
-    RPC peers receive this error as NoQuorum, which older versions know.
+    RPC peers receive this error as NoQuorum.
     """
 
 

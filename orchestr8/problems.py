@@ -56,8 +56,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     - ``hosts``: where to run the command, if that matters.
     - ``pods``: the number of affected pods.
     - ``lasting``: the problem will not resolve by itself.
-    - ``outage``: the failure is that of an application, not of the cluster. This is not a third severity, because
-      released versions could not decode one.
+    - ``outage``: the failure is that of an application, not of the cluster.
     - ``log``: the container log that explains a crash. Reading it requires a permission of its own.
     """
 
@@ -130,7 +129,7 @@ class RecentStatus(msgspec.Struct, frozen=True):
 
 
 def _split_cause(cause: str) -> tuple[str, str]:
-    """Return a one-line summary and the details. Splitting the text also works for the problems of older hosts."""
+    """Return a one-line summary and the details."""
     if len(cause) <= _SUMMARY_CHARS and "\n" not in cause:
         return cause, ""
     for end in _CLAUSE_END.finditer(cause):
@@ -142,7 +141,7 @@ def _split_cause(cause: str) -> tuple[str, str]:
 
 
 def subject_of(hurts: str) -> ProblemSubject:
-    """Parse ``Problem.hurts``. Older hosts send only this string, so it is the single source of the subject."""
+    """Parse ``Problem.hurts``, which is the single source of the subject."""
     kind, _, rest = hurts.partition(" ")
     namespace, _, name = rest.partition("/")
     return ProblemSubject(kind, namespace, name) if name and kind != "image" else ProblemSubject(kind, "", rest)
@@ -174,7 +173,7 @@ def as_message(cause: str, remedy: str) -> str:
 
 
 def from_message(line: str) -> tuple[str, str]:
-    """Split a line from ``as_message`` into cause and remedy. The remedy is "" for lines from older nodes."""
+    """Split a line from ``as_message`` into cause and remedy. The remedy is "" if the line has none."""
     cause, _, remedy = line.partition(_NEXT)
     return cause, remedy
 

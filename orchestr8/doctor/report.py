@@ -20,15 +20,14 @@ _NAT_REASONS = ("NoRelay", "NatNeedsWireGuard", "PublicNodeUnreachable")
 class HostAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The response of a ``master`` or ``node``.
 
-    ``found`` is None if the host did not respond, or if it ``is_older``: it, or the master that relays to it, does not
-    support the request. ``ahead_seconds`` is its clock offset from the requester, or None if not measured.
+    ``found`` is None if the host did not respond. ``ahead_seconds`` is its clock offset from the requester, or None if
+    not measured.
     """
 
     role: str
     name: str
     found: Examination | None = None
     ahead_seconds: float | None = None
-    is_older: bool = False
 
 
 class HostResults(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -125,11 +124,6 @@ def _host(name: str, answers: Sequence[HostAnswer], ahead: dict[str, float], ske
 
 def _not_checked(answer: HostAnswer) -> Problem:
     hurts = f"{answer.role} {answer.name}"
-    if answer.is_older:
-        cause = f"{hurts} was not checked: it, or the master that it is connected to, runs an older version"
-        return Problem(
-            reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 version  # then upgrade the older host"
-        )
     cause = f"{hurts} was not checked: it is not responding"
     remedy = f"if {answer.name} is powered on, run there: orchestr8 doctor"
     return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy=remedy)
@@ -144,7 +138,7 @@ def _ports(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> Iterat
     for answer in answers:
         for probed in answer.found.ports if answer.found is not None else ():
             states[probed.address, probed.port][answer.name] = probed.state
-    unresponsive = {(each.role, each.name) for each in answers if each.found is None and not each.is_older}
+    unresponsive = {(each.role, each.name) for each in answers if each.found is None}
     alive = {address for (address, _), seen in states.items() if set(seen.values()) != {DROPPED}}
     for port in ports:
         seen = {source: state for source, state in states[port.address, port.port].items() if source != port.host}
@@ -163,7 +157,7 @@ def _firewalls(answers: Sequence[HostAnswer]) -> dict[str, str]:
 
 def _paths(answers: Sequence[HostAnswer], is_nat_explained: bool) -> Iterator[PairResult | Problem]:
     """Evaluate the overlay. Unresponsive nodes are skipped, because their hosts may be down."""
-    unresponsive = {each.name for each in answers if each.role == "node" and each.found is None and not each.is_older}
+    unresponsive = {each.name for each in answers if each.role == "node" and each.found is None}
     surveys = {each.name: each.found.overlay for each in answers if each.found and each.found.overlay}
     cut = []
     for name, survey in surveys.items():

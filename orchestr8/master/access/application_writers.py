@@ -26,7 +26,7 @@ def with_writer(view: View, app: Application, owner: Owner, *, is_deletion: bool
 
 
 def sealed_writer(view: View, app: Application) -> ApplicationWriter | None:
-    """Return None if a master of an earlier release has admitted the latest edit or the deletion."""
+    """Return None if the latest edit or the deletion has no valid seal, because it did not pass our admission."""
     seal, _, text = app.status.writer.partition(" ")
     expected = _seal(view, app, text, is_deletion=app.obj.metadata.deletion_timestamp is not None)
     is_valid = shared_key(view) is not None and hmac.compare_digest(seal.encode(), expected.encode())

@@ -1,7 +1,7 @@
 """Record who requested an operation, in a way that the leader can trust. Pure.
 
-The leader has every permission, so it acts only on what the requester may do. Masters of earlier versions serve the
-kind without our admission, and would store any requester. The seal is therefore a MAC under the recovery key.
+The leader has every permission, so it acts only on what the requester may do. The kind is a custom one, so stored
+objects may never have passed our admission, and could name any requester. The seal is a MAC under the recovery key.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ UNFINISHED_MAX = 20  # in each namespace
 ACTING_OPERATION = "orchestr8.io/operation"  # in ``Identity.extra``: the operation that sends a request for its user
 ACTING_RELEASE = "orchestr8.io/release"  # the same for a release
 ACTING_UNDO = "orchestr8.io/undo"  # the same for an operation that puts objects back as they were
-_WAITING = "waiting for the leader; one of an earlier version does not run operations"
+_WAITING = "waiting for the leader"
 
 
 def operations_in(view: View, namespace: str | None = None) -> list[Operation]:

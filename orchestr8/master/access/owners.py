@@ -15,10 +15,10 @@ from orchestr8.util.clock import to_seconds
 
 
 class Owner(msgspec.Struct, frozen=True, rename="camel"):
-    """The user who requested the work, and when. Older masters read this, so add fields but never change them.
+    """The user who requested the work, and when. This is stored, so add fields but never change them.
 
-    ``login`` is the single sign-on that the groups come from. Older masters do not record it, so ``is_login_known`` is
-    false in their records, and a login of a user with the same name is then assumed to be the owner's.
+    ``login`` is the single sign-on that the groups come from. Earlier releases did not record it, so ``is_login_known``
+    is false in their records, and a login of a user with the same name is then assumed to be the owner's.
     """
 
     user: str

@@ -1,4 +1,4 @@
-"""Query a worker with a timeout, and report clearly if it is unresponsive or runs an older version."""
+"""Query a worker with a timeout, and report clearly if it is unresponsive."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Generic
 
 import trio
 
-from orchestr8.errors import Forbidden, NotFound, OlderWorker, RemoteProtocolError, Unavailable
+from orchestr8.errors import RemoteProtocolError, Unavailable
 from orchestr8.rpc.methods import Params, Received, RpcStream, StreamOpener, TypedStream
 
 _FIRST_MESSAGE_SECONDS = 5.0
@@ -31,9 +31,6 @@ class WorkerResponse(Generic[Received]):
             message = await self.stream.receive()
         except trio.EndOfChannel:
             raise StopAsyncIteration from None
-        except (Forbidden, NotFound) as error:  # peers reject unknown methods with these errors
-            older = f"node {self._node}, or the master that it is connected to, runs an older version"
-            raise OlderWorker(f"{older}: see `orchestr8 upgrade`") from error
         except RemoteProtocolError as error:
             raise Unavailable(f"invalid response from node {self._node}: {error}") from error
         self._timeout.deadline = math.inf

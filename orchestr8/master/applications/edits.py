@@ -70,8 +70,8 @@ class _ApplicationWrite:
         has_pending_options = seen.source and seen.source.application and seen.source.application.has_new_options
         if writer is None:
             message = (
-                "the edit was ignored, because it came through a master of an earlier version or from a restored "
-                "state, or its writer has lost access: repeat it"
+                "the edit was ignored, because it has no valid seal, comes from a restored state, or its writer has "
+                "lost access: repeat it"
             )
             await self._accept(replace(release, phase=FAILED, message=message), is_held=False)
         elif seen.unfinished:

@@ -18,7 +18,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
-from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
+from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import ThreadPool
@@ -197,10 +197,6 @@ class AuditSearch:
             try:
                 async with AUDIT_SEARCH.open_on(self._others, master, criteria) as stream:
                     return msgspec.json.decode(await stream.receive(), type=AuditSearchResult)
-            except Forbidden:  # peers reject unknown methods with Forbidden
-                return AuditSearchResult(
-                    problem="it runs an older version without audit search: read audit/audit.log on that host"
-                )
             except Orchestr8Error:
                 pass  # the master is down or partitioned
         return AuditSearchResult(problem="it is not responding")

@@ -50,7 +50,7 @@ _SECRETS = ("code", "code_verifier", "refresh_token", "device_code")
 _GRANT_PARAMETERS = {
     _CODE_GRANT: ("code", "code_verifier", "redirect_uri"),
     _REFRESH_GRANT: ("refresh_token",),
-    _DEVICE_GRANT: ("device_code",),
+    _DEVICE_GRANT: ("device_code", "code_verifier"),
 }
 _CLIENT_FIX = "an administrator must compare `orchestr8 auth oidc show` with the client's settings at the provider"
 _CLIENT_ERRORS = ("invalid_client", "unauthorized_client")  # providers use either for the wrong method or secret
@@ -285,8 +285,6 @@ def _token_form(parameters: Mapping[str, str]) -> dict[str, str]:
         raise BadRequest(f"{missing[0]} is required")
     if "redirect_uri" in names:
         _redirect_uri(parameters)
-    if parameters["grant_type"] == _DEVICE_GRANT and "code_verifier" in parameters:  # older masters issue none
-        names += ("code_verifier",)
     return {name: parameters[name] for name in ("grant_type", *names)}
 
 

@@ -24,7 +24,6 @@ from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
 
 Master = dict[str, Any]  # an item of /orchestr8/v1/masters
-_WITHOUT_DRAINS = "0.1."  # the versions whose leader ignores the operation
 _LAG_ENTRIES_MAX = 100  # a busy cluster's followers are always slightly behind
 _NAMES_MAX = 8
 
@@ -65,10 +64,6 @@ def uncovered_warnings(nodes: Sequence[Node], masters: Sequence[Master], reboote
     return [manual_reboot_advice(others)] if others and all(each.metadata.name in rebooted for each in nodes) else []
 
 
-def runs_drains(master: Master) -> bool:
-    return not master.get("version", "").startswith(_WITHOUT_DRAINS)
-
-
 def missing_for_quorum(leaving: Master, masters: Sequence[Master]) -> list[str]:
     """Return the absent voters if also losing ``leaving`` would lose the quorum, otherwise []."""
     voters = voters_of(masters)
@@ -79,7 +74,7 @@ def missing_for_quorum(leaving: Master, masters: Sequence[Master]) -> list[str]:
 def successor(masters: Sequence[Master], remaining: Collection[Node]) -> str:
     """Return the voter that should take over the drain, or "". One that need not reboot later is preferred."""
     later = [master_on(node, masters) for node in remaining]
-    able = [each for each in masters if each["role"] == "voter" and _is_current(each) and runs_drains(each)]
+    able = [each for each in masters if each["role"] == "voter" and _is_current(each)]
     return str(min(able, key=lambda each: each in later)["name"]) if able else ""
 
 

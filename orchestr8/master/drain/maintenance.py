@@ -41,7 +41,7 @@ def _jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
 
 
 async def _due_masters(deps: FeatureDeps) -> list[str]:
-    """Return the masters without a worker that need a reboot. Earlier releases report that only as a problem."""
+    """Return the masters without a worker that need a reboot. Each reports that as a problem."""
     if not hosts.masters_without_worker(deps.store.view().list(Node), (await deps.masters.describe())["masters"]):
         return []
     subjects = (

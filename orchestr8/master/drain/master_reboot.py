@@ -15,7 +15,7 @@ from orchestr8.master.state.master_host import MasterHost, MasterHostRequest
 
 
 async def is_master_turn(session: DrainSession, name: str) -> bool:
-    """A window lists such masters among its nodes, so that a leader of an earlier release merely skips them."""
+    """A window lists the masters without a worker among its nodes."""
     others = hosts.masters_without_worker(session.view.list(Node), await list_masters(session))
     return session.options.window is not None and name in others
 

@@ -9,7 +9,7 @@ import trio
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.operation import RESULT, TIMED_OUT
 from orchestr8.api.well_known import REBOOTS_FROM
-from orchestr8.errors import Conflict, Forbidden, NotFound, OlderWorker, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import Conflict, Forbidden, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.drain import hosts
@@ -75,13 +75,11 @@ async def _request_reboot(session: DrainSession, name: str) -> bool:
                 await stream.receive()
             return True
     except Orchestr8Error as error:
-        is_old = isinstance(error, NotFound | OlderWorker)
-        if is_old or not isinstance(error, Unavailable | OutcomeUnknown):  # a reboot may close the connection first
+        if not isinstance(error, Unavailable | OutcomeUnknown):  # a reboot may close the connection first
             await session.patch_node(name, {"metadata": {"annotations": {REBOOTS_FROM: None}}})
             await session.save(stage="Refused")
-            why = "its version does not support this: upgrade it first" if is_old else error.message
             hint = f"reboot it manually, then run: orchestr8 uncordon {name}"
-            raise OperationFailed(f"node {name} is drained but failed to reboot: {why}", hint) from error
+            raise OperationFailed(f"node {name} is drained but failed to reboot: {error.message}", hint) from error
     return False
 
 

@@ -23,7 +23,7 @@ def stored_drains(view: View) -> list[StoredDrain]:
     found = []
     for each in operations_in(view, DRAIN_NAMESPACE):
         if each.spec.type == DRAIN:
-            with suppress(msgspec.ValidationError):  # an earlier master admits any parameters
+            with suppress(msgspec.ValidationError):  # an earlier release stored any parameters
                 found.append(StoredDrain(each, msgspec.convert(each.spec.parameters, DrainParameters)))
     return sorted(found, key=lambda each: (each.operation.obj.metadata.created_seconds, each.operation.status.revision))
 

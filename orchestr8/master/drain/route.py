@@ -17,7 +17,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE, DrainParameters
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.operation import Operation, operation_command
-from orchestr8.errors import BadRequest, Conflict, NotFound, OlderMasters
+from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -38,13 +38,11 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     if call.request.method not in ("GET", "POST") or call.rest:
         raise NotFound(NO_SUCH_RESOURCE)
     await deps.store.read_barrier()
-    masters = (await deps.masters.describe())["masters"]
-    is_supported = all(hosts.runs_drains(each) for each in masters if each["role"] == "leader")
     if call.request.method == "GET":
         may_list = call.may(operation_permission("get", DRAIN_NAMESPACE))
         found = (each.operation for each in stored_drains(deps.store.view()))
         items = [_describe(each) for each in found if may_list or each.status.requester.user == call.identity.user]
-        return json_response({"supported": is_supported, "items": items})
+        return json_response({"supported": True, "items": items})  # the command line of 0.3.0 reads "supported"
     own_node = requesting_node(call.identity)
     call.require(Attributes("list", "", "pods", node_selected=own_node))
     options = call.request.json(DrainParameters)
@@ -52,14 +50,12 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         call.require(Attributes("list", "", "pods"))
     if options.window is not None or len(set(options.nodes)) < len(options.nodes):
         raise BadRequest("a drain cannot name a node twice, and only the leader sets its window")
-    view = deps.store.view()
+    masters, view = (await deps.masters.describe())["masters"], deps.store.view()
     if options.reboot:
         check_may_reboot(call.identity, view)
         if others := [each for each in hosts.masters_without_worker(view.list(Node), masters) if each in options.nodes]:
             raise NotFound(f"nothing was changed, because {hosts.manual_reboot_advice(others)}")
     nodes = [_find_node(deps, call, name) for name in options.nodes]
-    if not is_supported:
-        raise OlderMasters("nothing was changed, because the leader runs an earlier version: orchestr8 upgrade")
 
     def check() -> None:
         # Otherwise one node could use up the limit on unfinished drains.

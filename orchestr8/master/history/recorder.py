@@ -14,7 +14,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.error_boundary import ErrorBoundary
-from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
+from orchestr8.errors import CorruptState, Expired, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.history.entry import DELETED
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
@@ -141,7 +141,7 @@ class History:
     def _record(self, change: Change) -> None:
         self.revision = change.revision
         if not change.unix_millis:
-            return  # proposed by an older master, so its time and author are unknown
+            return  # the log entry has no time and no author
         with ErrorBoundary("recording a write in the history", key=change.key) as boundary:
             entries = (self.revisions, revision_of(change)), (self.notes, note_of(change))
         if boundary.message:
@@ -277,8 +277,6 @@ class History:
                     batch = decoded(payload)
                     has_merged |= bool(batch.revisions or batch.notes)
                     await self._merge(batch)
-        except Forbidden:
-            return False  # the master runs an older version without this method
         finally:
             if has_merged:
                 self._schedule_rewrite()

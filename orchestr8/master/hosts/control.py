@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import BadRequest, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response
@@ -58,8 +58,6 @@ async def control(deps: FeatureDeps, call: Call) -> Response:
                 raise OutcomeUnknown(f"node {name} did not confirm {action}: {error.message}") from error
     except msgspec.ValidationError as error:
         raise BadRequest(f"params: {error}") from error
-    except NotFound as error:
-        raise Conflict(f"node {name} runs a version that does not support this action: upgrade it first") from error
     except trio.EndOfChannel as error:
         raise OutcomeUnknown(f"node {name} did not confirm {action}") from error
     return Response(body=b"{}")

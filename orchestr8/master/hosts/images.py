@@ -79,8 +79,6 @@ async def relay_build(
                 if event.error or event.result:
                     break
                 await send(msgspec.json.encode(event) + b"\n")
-    except (Forbidden, NotFound):
-        event = BuildEvent(error="the node or its master runs a version without builds: run `orchestr8 upgrade`")
     except (Orchestr8Error, trio.EndOfChannel) as error:
         event = BuildEvent(
             error=f"the connection to the node was lost ({str(error) or 'closed'}): run the command again"

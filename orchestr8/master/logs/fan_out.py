@@ -22,7 +22,7 @@ from orchestr8 import limits
 from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
-from orchestr8.errors import BadRequest, OlderWorker, Orchestr8Error, TooManyRequests
+from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import ClientGone, Send
 from orchestr8.master.apiserver.worker_queries import WorkerResponse, query_worker
@@ -200,7 +200,7 @@ class FanOut:
                 async with request as answer:
                     async with trio.open_nursery() as nursery:
                         nursery.start_soon(_close_half, answer.stream, wanted_until)
-                        error = await self._forward_messages(name, answer, source, deleted=search.deleted)
+                        error = await self._forward_messages(name, answer, source)
                         nursery.cancel_scope.cancel()
                     if error is not None:
                         raise error
@@ -215,19 +215,15 @@ class FanOut:
             self._merger.remove(source)
 
     async def _forward_messages(
-        self, name: str, answer: WorkerResponse[LogMessage], source: MergeSource, *, deleted: bool
+        self, name: str, answer: WorkerResponse[LogMessage], source: MergeSource
     ) -> Orchestr8Error | None:
         """Forward a node's messages, and return the error that ended them, if any."""
-        node, is_first = self._nodes[name], True
+        node = self._nodes[name]
         try:
             async for message in answer:
                 if node.failure:
                     node.failure = ""
                     await self._send_events(LogNote(f"node {name} is responding again", node=name))
-                if is_first and deleted and not message.keeps_whole_logs:
-                    older = f"node {name} runs an older version, which keeps only 1 MiB of a deleted pod for a day"
-                    await self._send_events(LogNote(f"logs may be missing: {older}", OlderWorker.code, name))
-                is_first = False
                 await self._send_events(*message.events or ())
                 for line in message.lines:
                     node.positions[f"{line.pod}/{line.container}"] = line.at

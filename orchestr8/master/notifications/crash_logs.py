@@ -43,7 +43,7 @@ _READ_SECONDS = 3.0  # send the alert without the log rather than late
 
 
 class _Ownership(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The record, which older masters read too. ``former_owner`` names an owner who lost access to the cluster."""
+    """The stored record. ``former_owner`` names an owner who lost access to the cluster."""
 
     owner: Owner | None
     version: str
@@ -113,7 +113,7 @@ def _decode(record: ConfigMap | None) -> _Ownership | None:
     try:
         fields = msgspec.json.decode(record.data.get(_FIELD, ""), type=dict[str, Any])
         if isinstance(owner := fields.get("owner"), dict):
-            # Older masters store no time. The earliest possible one misses no revocation.
+            # Earlier releases stored no time. The earliest possible one misses no revocation.
             owner.setdefault("since", record.metadata.creation_timestamp)
         return msgspec.convert(fields, _Ownership)
     except msgspec.MsgspecError:

@@ -33,7 +33,7 @@ async def wait_for_key(store: ApiStore) -> None:
 def conceal(view: View, value: object, nonce: str, *, compress: bool = False) -> str:
     """Return the encrypted value. ``nonce`` must be unique, and hides whether two values are equal.
 
-    Masters of version 0.2 cannot read a compressed value.
+    ``compress`` is for values that can be large.
     """
     key, plain = _key(view), msgspec.json.encode(value)
     plain = zlib.compress(plain) if compress else plain

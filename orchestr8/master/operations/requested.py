@@ -40,7 +40,7 @@ from orchestr8.api.operation import (
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.error_boundary import raising
-from orchestr8.errors import Cause, Conflict, Forbidden, OlderWorker, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import Cause, Conflict, Forbidden, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import (
     access_unchanged_step,
@@ -375,7 +375,7 @@ def is_transient(error: Orchestr8Error) -> bool:
     """Return whether another attempt may succeed. The API reports its errors to an operation as HttpError."""
     if isinstance(error, HttpError):
         return error.status in (429, 503, 504)
-    return isinstance(error, Unavailable | OutcomeUnknown) and not isinstance(error, OlderWorker)
+    return isinstance(error, Unavailable | OutcomeUnknown)
 
 
 async def _undo(run: OperationRun, kind: OperationType) -> None:
@@ -406,10 +406,7 @@ async def _note_retry(run: OperationRun, error: Orchestr8Error) -> None:
 
 def _untrusted(view: View, operation: Operation) -> Orchestr8Error | None:
     if not is_sealed(view, operation):
-        return Forbidden(
-            "the operation was written through a master of an earlier version, which does not record its requester: "
-            "finish the upgrade, and create the operation again"
-        )
+        return Forbidden("the operation has no valid seal, so its requester is unknown: create the operation again")
     if predates_restore(view, operation.status.revision):
         return Conflict(
             "the cluster's state was restored from a backup that was made during this operation. It was not resumed, "

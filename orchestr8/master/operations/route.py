@@ -23,7 +23,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.object import with_content
 from orchestr8.api.meta import ObjectMeta, Status
 from orchestr8.api.operation import PENDING, STORED_KIND, SUCCEEDED, Operation, OperationFailure, OperationSpec
-from orchestr8.errors import BadRequest, Conflict, Expired, NotFound, OlderMasters, Orchestr8Error, OutcomeUnknown
+from orchestr8.errors import BadRequest, Conflict, Expired, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import describe_lost_access
 from orchestr8.master.access.operation_requests import (
@@ -216,8 +216,8 @@ async def _follow(
             await _withdraw(deps, operation)
         elif not operation.is_automatic and now - changed_at >= _STALL_SECONDS:
             raise OutcomeUnknown(
-                f"no leader has worked on operation {operation.name} for {_STALL_SECONDS:.0f} s. It continues once a "
-                "master of this version leads: see `orchestr8 status`"
+                f"no leader has worked on operation {operation.name} for {_STALL_SECONDS:.0f} s. It continues once "
+                "there is a leader: see `orchestr8 status`"
             )
         if sent_at is None or now - sent_at >= _LINE_SECONDS:
             await send(msgspec.json.encode(_progress_line(operation) | {"isNew": is_new}) + b"\n")
@@ -234,7 +234,7 @@ def _progress_line(operation: Operation) -> dict[str, Any]:
 
 
 async def _withdraw(deps: FeatureDeps, operation: Operation) -> None:
-    """Delete an operation that no leader has started, and raise OlderMasters. Return if it starts at this moment."""
+    """Delete an operation that no leader has started, and raise Unavailable. Return if it starts at this moment."""
     step = TransactionStep((unchanged(operation.obj),), (Delete(key_of(operation.obj)),))
     try:
         await deps.store.propose(transaction(deps.names.uid(), [step]))
@@ -242,9 +242,9 @@ async def _withdraw(deps: FeatureDeps, operation: Operation) -> None:
         return
     except Orchestr8Error as error:
         raise OutcomeUnknown(f"operation {operation.name} has not started yet, but still may: {error}") from error
-    raise OlderMasters(
-        f"the leader did not start the operation within {_START_SECONDS:.0f} s, so nothing was changed. A leader of an "
-        "earlier version does not run operations: finish the upgrade with `orchestr8 upgrade`, and try again"
+    raise Unavailable(
+        f"the leader did not start the operation within {_START_SECONDS:.0f} s, so nothing was changed: see "
+        "`orchestr8 status`, and try again"
     )
 
 

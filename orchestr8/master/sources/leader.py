@@ -85,7 +85,7 @@ async def run_sources(
 
 
 async def _delete_orphans(leadership: TransactionProposer, deps: ApiDeps) -> None:
-    """Delete the sources of deleted namespaces. The garbage collector misses those that an older master added."""
+    """Delete the sources of deleted namespaces. The garbage collector misses those stored without an owner."""
     while True:
         view = deps.store.view()
         for stored in filter(None, (view.stored(*key) for key in record.orphaned_keys(view))):

@@ -2,7 +2,7 @@
 
 Helm, Kustomize, validation and webhooks quote values in their errors, often reformatted, encoded or shortened, so no
 search can find them all. Every error about a commit's content is therefore stored encrypted with the source's age keys.
-Problems, alerts, older masters and readers of the record itself see only that the sync failed.
+Problems, alerts and readers of the record itself see only that the sync failed.
 """
 
 from __future__ import annotations

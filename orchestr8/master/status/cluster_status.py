@@ -99,7 +99,7 @@ class ClockChecks:
         return RpcService(MASTER_CLOCK.handled_by(self._handle_clock))
 
     async def problems(self, usage: Mapping[str, NodeUsage]) -> list[Problem]:
-        """Return a problem if the clocks of the responding masters differ. Older versions do not support the call.
+        """Return a problem if the clocks of the responding masters differ.
 
         Nodes are not queried. The timestamp of their last ``usage`` report reveals a clock that is ahead, or minutes
         behind.

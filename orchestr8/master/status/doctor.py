@@ -19,7 +19,7 @@ from orchestr8.doctor.api_address import check_api_address
 from orchestr8.doctor.exchange import HOST_CHECK, Instruments
 from orchestr8.doctor.model import Examination, PortOfHost
 from orchestr8.doctor.pairs import ahead_seconds
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, RemoteProtocolError, TooManyRequests
+from orchestr8.errors import NotFound, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -100,14 +100,14 @@ class ClusterDoctor:
         """Return the host's findings, or the reason why there are none."""
         open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
         sent_at = self._clock.now().timestamp()
-        with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout, suppress(Orchestr8Error, trio.EndOfChannel):
-            try:
-                async with HOST_CHECK.open(partial(open_stream, name), None) as stream:
-                    ahead = ahead_seconds((await stream.receive())["at"], sent_at, self._clock.now().timestamp())
-                    timeout.relative_deadline = _RESPONSE_SECONDS
-                    sent = await stream.receive()
-            except (NotFound, Forbidden, RemoteProtocolError, KeyError):
-                return report.HostAnswer(role=role, name=name, is_older=True)
+        with (
+            trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout,
+            suppress(Orchestr8Error, trio.EndOfChannel, KeyError),
+        ):
+            async with HOST_CHECK.open(partial(open_stream, name), None) as stream:
+                ahead = ahead_seconds((await stream.receive())["at"], sent_at, self._clock.now().timestamp())
+                timeout.relative_deadline = _RESPONSE_SECONDS
+                sent = await stream.receive()
             found = Examination(checks=sent.get("checks", ()), ports=sent.get("ports", ()), overlay=sent.get("overlay"))
             return report.HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
         return report.HostAnswer(role=role, name=name)

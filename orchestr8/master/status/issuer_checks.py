@@ -16,7 +16,7 @@ from orchestr8.api.cluster.authentication_settings import JwtIssuer
 from orchestr8.api.cluster.authentication_validation import MAX_ISSUERS
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.sign_on import sign_on_check
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
 from orchestr8.master.access.oidc.provider import NO_USABLE_KEY, KeySource, fetch_documents
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -60,13 +60,12 @@ class IssuerChecks:
         return (sign_on_check(self._me, await self._find_errors(each.issuer for each in settings.jwt), secret_error),)
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
-        """Return each master's ``errors``, and the masters that are ``older`` or ``unreachable``."""
+        """Return each master's ``errors``, and the masters that are ``unreachable``."""
         if call.request.method != "POST" or call.rest:
             raise NotFound(NO_SUCH_RESOURCE)
         call.require(Attributes(ALL, ALL, ALL))
         wanted = call.request.json(_IssuerList)
         errors: dict[str, list[str]] = {}
-        older: list[str] = []
         unreachable: list[str] = []
 
         async def ask_master(name: str) -> None:
@@ -74,8 +73,6 @@ class IssuerChecks:
                 with trio.fail_after(_MASTER_TIMEOUT_SECONDS):
                     async with OIDC_CHECK.open_on(self._others, name, wanted) as stream:
                         errors[name] = await stream.receive()
-            except (NotFound, Forbidden):
-                older.append(name)
             except (Orchestr8Error, trio.EndOfChannel, trio.TooSlowError):
                 unreachable.append(name)
 
@@ -83,7 +80,8 @@ class IssuerChecks:
             for name in self._others.names():
                 nursery.start_soon(ask_master, name)
             errors[self._me] = await self._find_errors(wanted.issuers)
-        return json_response({"errors": errors, "older": sorted(older), "unreachable": sorted(unreachable)})
+        # The command line of 0.3.0 requires "older".
+        return json_response({"errors": errors, "older": [], "unreachable": sorted(unreachable)})
 
     async def _find_errors(self, issuers: Iterable[JwtIssuer]) -> list[str]:
         errors = []

@@ -20,7 +20,7 @@ import trio
 from orchestr8 import config
 from orchestr8.api.cluster.node import Node
 from orchestr8.distributions.updates import reboot_reason_from_files
-from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import Conflict, Forbidden, OutcomeUnknown, Unavailable
 from orchestr8.master.drain import hosts
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.master_host import MASTER_HOST, MasterHost, MasterHostRequest
@@ -33,7 +33,6 @@ from orchestr8.upgrade.paths import UpgradePaths
 RebootReason = Callable[[], Awaitable[str]]
 _CHECK_SECONDS = 60.0
 _RESPONSE_SECONDS = 10.0
-_TOO_OLD = MasterHost(obstacle="it runs an earlier version, which cannot reboot its host: upgrade it first")
 
 _log = structlog.get_logger("orchestr8.master")
 
@@ -88,12 +87,9 @@ class RebootCheck:
         """Return the state of a master's host, or None if that master is not responding. Raises Conflict."""
         if master == self._store.node_id:
             return await self._answer(request)
-        with trio.move_on_after(_RESPONSE_SECONDS), suppress(trio.EndOfChannel, Unavailable, OutcomeUnknown):
-            try:
-                async with MASTER_HOST.open(partial(self._sessions.open_master_stream, master), request) as stream:
-                    return await stream.receive()
-            except (Forbidden, NotFound):
-                return _TOO_OLD
+        with trio.move_on_after(_RESPONSE_SECONDS), suppress(trio.EndOfChannel, Forbidden, Unavailable, OutcomeUnknown):
+            async with MASTER_HOST.open(partial(self._sessions.open_master_stream, master), request) as stream:
+                return await stream.receive()
         return None
 
     async def _answer(self, request: MasterHostRequest) -> MasterHost:

@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.drain.records import stored_drains
 from orchestr8.master.drain.session import DrainSession
-from orchestr8.master.status.reboot_check import RebootCheck, Rebooter
+from orchestr8.master.status.reboot_check import Rebooter
 from orchestr8.rpc.methods.workers import HOST_CONTROL
 from orchestr8.rpc.service import RpcService
 from tests.support.apiserver.local_api import ADMIN
@@ -380,22 +380,12 @@ async def test_the_window_stops_at_the_first_failure_of_a_master(
         assert (hosts.phases(), hosts.reboots) == ([FAILED], reboots)
 
 
-@pytest.mark.parametrize(
-    ("count", "words", "reboots"),
-    [(1, "m1, because fewer than three masters", []), (3, "m3, because it runs an earlier version", ["m1", "m2"])],
-)
-async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock, monkeypatch, count, words, reboots):
-    def service_of_version(check):
-        return RpcService() if check._store.node_id == "m3" else service(check)
-
-    hosts, service = MasterHosts(), RebootCheck.service
-    monkeypatch.setattr(RebootCheck, "service", service_of_version)
-    async with operating(masters=count, prepare=hosts.prepare) as operator:
-        if count == 3 and (store := hosts.world.masters["m3"].deps.store).leads:
-            assert await store.transfer_leadership()  # m3 imitates the older version only towards the other masters
-        warnings = (await operator.attempt(hosts.window(0, 60))).stderr
-        assert ("the window skips master m1" in warnings) == (count == 1)
+async def test_the_window_says_why_it_skips_a_master(operating, autojump_clock):
+    hosts = MasterHosts()
+    async with operating(masters=1, prepare=hosts.prepare) as operator:
+        assert "the window skips master m1" in (await operator.attempt(hosts.window(0, 60))).stderr
         await hosts.until(lambda: hosts.phases() == [SUCCEEDED])
-        assert f"skipping master {words}" in (await operator.attempt("rollout follow node/m1")).stderr
+        followed = await operator.attempt("rollout follow node/m1")
+        assert "skipping master m1, because fewer than three masters" in followed.stderr
         await trio.sleep(40)
-        assert (hosts.phases(), hosts.reboots) == ([SUCCEEDED], reboots)
+        assert (hosts.phases(), hosts.reboots) == ([SUCCEEDED], [])

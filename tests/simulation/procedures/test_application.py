@@ -183,7 +183,7 @@ async def test_the_leader_acts_only_with_the_permissions_of_a_known_writer(tmp_p
         with pytest.MonkeyPatch.context() as earlier_master:
             earlier_master.setattr(builtin, "admit_application", lambda request, obj: obj)
             await cluster.run(patch(replicas=3))
-        assert "earlier version" in (await released(cluster, "Failed")).message
+        assert "no valid seal" in (await released(cluster, "Failed")).message
         assert (shop(cluster).spec.replicas, served(cluster), names(cluster, "CronJob")) == (None, ["v1"], [])
 
 

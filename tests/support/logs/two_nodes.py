@@ -31,13 +31,11 @@ LOGS = "/orchestr8/v1/logs/namespaces/default"
 class Site:
     """An API server and its nodes.
 
-    Nodes in ``older`` support only the stream pod.logs, nodes in ``away`` are not connected to any master, and nodes in
-    ``silent`` hang.
+    Nodes in ``away`` are not connected to any master, and nodes in ``silent`` hang.
     """
 
     def __init__(self, nursery: trio.Nursery, worlds: dict[str, World]) -> None:
         self.worlds, self.nursery = worlds, nursery
-        self.older: set[str] = set()
         self.away: set[str] = set()
         self.silent: set[str] = set()
         self.open_streams = 0
@@ -58,7 +56,6 @@ class Site:
             await trio.sleep_forever()
         if node in self.away or not any(master.connections for master in self.worlds[node].masters.values()):
             raise Unavailable(f"node {node} is not connected to any master")
-        method = f"{method}.of_tomorrow" if node in self.older and method != "pod.logs" else method
         self.open_streams += 1
         try:
             async with self.worlds[node].connection().stream(method, params) as stream:

@@ -71,7 +71,7 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
 def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
     """Return the Application with its deleter and its finalizer. Raises Forbidden.
 
-    It has no finalizer until now, because a leader of an earlier release would never remove one.
+    The finalizer is added together with the deleter, on whose behalf the leader deletes the application's objects.
     """
     app, meta = Application.of(obj), obj.metadata
     members = ApplicationMembers(view, meta.namespace, meta.name)

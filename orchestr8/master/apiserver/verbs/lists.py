@@ -46,7 +46,7 @@ _CHUNK_BYTES = 256 * limits.KIB
 class _ContinueToken(msgspec.Struct, frozen=True, array_like=True):
     """Start of the next page: after (namespace, name) at ``revision``, or in the latest state if that is 0.
 
-    ``expires_at`` is a Unix time in seconds. It is 0 in tokens from 0.1.0, which ignores the field.
+    ``expires_at`` is a Unix time in seconds. It is 0 if ``revision`` is, because such a token does not expire.
     """
 
     revision: int
@@ -129,7 +129,7 @@ def _view_at(view: View, revision: int, message: str) -> View:
 
 
 def _snapshot(view: View, position: _ContinueToken, now_seconds: int) -> View:
-    if not 0 < position.expires_at < now_seconds:
+    if now_seconds <= position.expires_at:
         with suppress(Expired):
             return view.at(position.revision)
     raise Expired(

@@ -30,7 +30,7 @@ def pod_range_problems(view: View, cluster_cidr: str) -> Iterator[Problem]:
 
 
 def differing_ranges(sections: Mapping[str, Mapping[str, str]]) -> Iterator[Problem]:
-    """Compare the masters' [network] sections. Those of older versions are empty."""
+    """Compare the masters' [network] sections."""
     for key in sorted({key for section in sections.values() for key in section}):
         values = {name: section[key] for name, section in sorted(sections.items()) if key in section}
         if len(set(values.values())) > 1:

@@ -17,7 +17,6 @@ from orchestr8.store.view import View
 
 _BUILT_NAME = re.compile(r"localhost/(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9._-]+):[0-9a-f]{16}(-[0-9a-f]+)?")
 _PULL_REASONS = ("ErrImagePull", "ImagePullBackOff")
-_UPGRADE = "orchestr8 upgrade FILE  # a node needs this version and restic 0.18 or newer"
 
 
 def loaded_image_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
@@ -44,7 +43,10 @@ def image_problem(view: View, image: LoadedImage) -> Problem | None:
     if not has_target or record.has_backup(image) or not backups.is_used(view, image):
         return None
     if not backups.capable_nodes(view):
-        error, remedy = "no ready node can back up images", _UPGRADE
+        error, remedy = (
+            "no ready node can back up images",
+            "orchestr8 doctor --all  # a node needs restic 0.18 or newer",
+        )
     elif error:
         remedy = "orchestr8 backup target show  # the backup is retried automatically"
     else:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from orchestr8.api.cluster.network_settings import DEFAULT_WIREGUARD_PORT, WIREGUARD
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings
-from orchestr8.api.network.sites import NAT_ANNOTATION, SITE_LABEL, Topology, silent_peers
+from orchestr8.api.network.sites import SITE_LABEL, Topology, silent_peers
 from orchestr8.doctor.pairs import listed, set_network_command
 from orchestr8.problems import CLUSTER, FAILURE, Problem
 
@@ -37,13 +37,6 @@ def site_problems(settings: ClusterSettings, nodes: Sequence[Node]) -> Iterator[
         )
     else:
         yield from _closed_ports(settings, nodes)
-    if older := [node.metadata.name for node in nodes if NAT_ANNOTATION not in node.metadata.annotations]:
-        yield Problem(
-            reason="SitesUnsupported",
-            cause=f"pods on {listed(older)} cannot reach other sites: the worker or its master runs an older version",
-            hurts=CLUSTER,
-            remedy="orchestr8 version  # then upgrade the older host",
-        )
 
 
 def _closed_ports(settings: ClusterSettings, nodes: Sequence[Node]) -> Iterator[Problem]:

@@ -13,7 +13,7 @@ import trio
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.cli.hosts.nodes import node_control
 from orchestr8.cli.hosts.nodes.node_control import master_on
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.errors import Conflict
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers.node import reboot
 from orchestr8.master.drain.hosts import missing_for_quorum
@@ -51,15 +51,12 @@ async def test_reboot_that_would_lose_the_quorum_is_rejected(tmp_path):
         assert "first bring back m3" in result.stderr
 
 
-@pytest.mark.parametrize(
-    ("refusal", "words"), [(Conflict("systemd does not run"), "systemd does not run"), (NotFound("no"), "upgrade it")]
-)
-async def test_a_host_that_cannot_reboot_stays_drained_and_is_not_uncordoned_later(tmp_path, refusal, words):
+async def test_a_host_that_cannot_reboot_stays_drained_and_is_not_uncordoned_later(tmp_path):
     async with cluster(tmp_path) as hosts:
-        hosts.refusal = refusal
+        hosts.refusal = Conflict("systemd does not run")
         result = await hosts.cli("drain w1 --reboot")
         assert (result.exit_code, hosts.cordoned()) == (1, ["w1"])
-        assert words in result.stderr
+        assert "systemd does not run" in result.stderr
         assert REBOOTS_FROM not in hosts.nodes()[0].metadata.annotations
 
 

@@ -62,12 +62,11 @@ async def ask(tmp_path):
     async def open_stream(master, method, params):
         if master == "down":
             raise Unavailable("no link")
-        method = f"{method}.of_tomorrow" if master == "old" else method
         other = AuditSearch(master, "journal" if master == "quiet" else "file", tmp_path / master, None)
         async with pair(other.service(), asker=MASTER) as (connection, _), connection.stream(method, params) as stream:
             yield stream
 
-    api, others = HistoryApi(), MasterStreams(lambda: ("down", "m2", "old", "quiet"), open_stream)
+    api, others = HistoryApi(), MasterStreams(lambda: ("down", "m2", "quiet"), open_stream)
     api.serve(audit=AuditSearch("m1", "file", tmp_path / "m1", others).answer)
 
     async def ask(who=ANN, **query):
@@ -86,7 +85,7 @@ async def test_search_merges_all_masters_and_reports_unavailable_ones(ask):
         (str(each), "m2" if each % 4 else "m1") for each in reversed(range(60))
     ]
     problems = {each["name"]: each["problem"] for each in page["masters"] if each["problem"]}
-    assert list(problems) == ["down", "old", "quiet"] and "older version" in problems["old"]
+    assert list(problems) == ["down", "quiet"]
     chosen = (await ask(resource="deployments", namespace="default", failed="true", verb="patch", name="web")).value
     assert [each["id"] for each in chosen["entries"]] == ["45", "15"]
 

@@ -131,13 +131,6 @@ async def test_spent_refresh_token_is_sent_only_once(running, autojump_clock):
         assert len(model.token_requests) == 1
 
 
-async def test_device_flow_that_an_older_master_started_needs_no_verifier(running, autojump_clock):
-    async with running(model := ProviderModel()) as master:
-        grant = {"device_code": model.start_device_flow({"scope": "openid"}), "issuer": model.url}
-        answer = await master.step("token", grant_type="urn:ietf:params:oauth:grant-type:device_code", **grant)
-        assert await master.user_of(answer) == JO
-
-
 @pytest.mark.parametrize("flow", ["browser", "device", "dashboard"])
 @pytest.mark.parametrize(
     ("kind", "fix"),

@@ -5,15 +5,13 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
-import trio
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.applications.clone import CLONE_OF
-from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import ClientCertificate, StreamResponse
+from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.clones.record import NamespaceCopy, PreviewOf, write_step
 from orchestr8.store.command import Txn
 from tests.support.apiserver.fakes import FakeWorker
@@ -75,16 +73,6 @@ async def test_build_requires_an_administrator_and_valid_parameters(api: Api) ->
     assert (await api.call("POST", BUILDS, BUILD, who=viewer)).status == 403
     assert (await api.call("POST", BUILDS, {**BUILD, "args": {"A": "\0"}})).status == 400
     assert not worker.opened
-
-
-async def test_build_through_a_released_master_asks_for_an_upgrade(api: Api) -> None:
-    worker = FakeWorker(failure=Forbidden("image.build is not a stream that masters relay"))
-    api.handler = ApiHandler(dataclasses.replace(api.deps, sessions=worker))
-    response = await api.ask("POST", BUILDS, BUILD)
-    assert isinstance(response, StreamResponse)
-    send, receive = trio.open_memory_channel[bytes](1)
-    await response.run(send.send)
-    assert b"orchestr8 upgrade" in receive.receive_nowait()
 
 
 @pytest.mark.parametrize(("namespace", "production"), [("branch", "shop"), ("annotated", "")])

@@ -66,9 +66,9 @@ async def test_percentiles_are_those_of_all_requests_and_survive_a_restart(autoj
         assert (item["host"], item["services"], sum(item["requests"]), missing) == ("a.lab", ["web"], 1000, [])
         latency = {"p50Seconds": 0.007551, "p95Seconds": 0.009847, "p99Seconds": 3.75}
         assert item["total"] == {"requests": 1000, "errors": 7, **latency}
-        s.older.add("w2")
+        s.away.add("w2")
         response = await s.api.request("GET", f"{TRAFFIC}?minutes=5")
-        assert response["items"][0]["total"]["requests"] == 980 and "older version" in response["missing"][0]
+        assert response["items"][0]["total"]["requests"] == 980 and "not connected" in response["missing"][0]
 
 
 async def test_a_user_sees_only_the_sites_of_their_namespace(autojump_clock):

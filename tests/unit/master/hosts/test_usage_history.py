@@ -58,11 +58,11 @@ async def test_usage_of_deleted_pods_stays_with_their_workload(autojump_clock):
 
 async def test_unavailable_usage_is_reported_with_the_reason(autojump_clock):
     async with site() as s:
-        s.older.add("w1")
+        s.away.add("w1")
         s.silent.add("w2")
-        older, silent = (await s.api.request("GET", f"{USAGE}/nodes"))["items"]
-        assert "older version" in older["unknown"] and "did not respond" in silent["unknown"]
-        assert "cpuCores" not in older
+        away, silent = (await s.api.request("GET", f"{USAGE}/nodes"))["items"]
+        assert "not connected" in away["unknown"] and "did not respond" in silent["unknown"]
+        assert "cpuCores" not in away
         s.api.store.put(msgspec.structs.replace(pod(), spec=msgspec.structs.replace(pod().spec, node_name=None)))
         assert (await s.api.request("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod is not scheduled yet"
 

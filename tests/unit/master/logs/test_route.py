@@ -11,13 +11,11 @@ from orchestr8.api.access.rbac import PolicyRule
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import DEFAULTS
 from orchestr8.api.meta import LabelSelector, ObjectMeta
-from orchestr8.api.pods.log_lines import LogMessage, LogSearch
+from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.workloads.replicas import Deployment, DeploymentSpec
-from orchestr8.errors import OlderWorker
 from orchestr8.store.command import Delete, Key, Txn
 from orchestr8.worker.agent.assignments import ASSIGNMENTS_FILE
-from orchestr8.worker.agent.pods import log_search
 from tests.fakes.host import GIB
 from tests.support.agent.world import container, pod
 from tests.support.logs.two_nodes import LOGS, site, until
@@ -116,9 +114,7 @@ async def test_follow_resumes_without_gaps_after_a_node_reconnects(autojump_cloc
         assert missing.startswith("logs are missing") and back == "node w1 is responding again"
 
 
-@pytest.mark.parametrize(
-    ("trouble", "words"), [("older", "runs an older version"), ("away", "not connected"), ("silent", "did not respond")]
-)
+@pytest.mark.parametrize(("trouble", "words"), [("away", "not connected"), ("silent", "did not respond")])
 async def test_unavailable_node_is_reported_and_blocks_no_other(trouble, words, autojump_clock):
     async with site() as s:
         await s.start("a", "w1", "echo a; serve")
@@ -211,16 +207,6 @@ async def test_search_says_when_the_budget_dropped_the_start_of_a_log(autojump_c
         read = await s.read("pod=a&deleted")
         assert read.texts in (["5", "6"], ["4", "5", "6"])
         assert read.of("note", "message") == ["the oldest lines of a/main were not kept"]
-
-
-async def test_node_that_keeps_only_tails_is_read_and_named(autojump_clock, monkeypatch):
-    async with site("w1") as s:
-        await s.delete(await s.start("a", "w1", "echo words; serve"))
-        assert (await s.read("deleted")).of("note", "node") == []
-        monkeypatch.setattr(log_search, "LogMessage", lambda keeps_whole_logs=False, **rest: LogMessage(**rest))
-        read = await s.read("deleted")
-        assert (read.texts, read.of("note", "node"), read.of("note", "code")) == (["words"], ["w1"], [OlderWorker.code])
-        assert (await s.read("")).of("note", "node") == []
 
 
 async def test_route_requires_the_pods_log_permission(autojump_clock):

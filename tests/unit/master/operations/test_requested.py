@@ -230,18 +230,18 @@ async def test_commands_follow_and_cancel(world, autojump_clock, tmp_path, monke
 async def test_command_refuses_and_changes_nothing_if_the_leader_runs_no_operations(world, autojump_clock):
     world.elect(math.inf)
     error = (await world.post(f"{CLAIM}/restore", LATEST))["error"]
-    assert error["code"] == 503 and "finish the upgrade" in error["message"] and world.operations == []
+    assert error["code"] == 503 and "nothing was changed" in error["message"] and world.operations == []
     await world.request("POST", OPERATIONS, manifest(**LATEST))
     world.elect(3_700)
     await trio.sleep(3_700)
     assert "within an hour" in (await outcome(world)).message and world.data[0] == "original"
 
 
-async def test_operation_written_through_an_earlier_master_is_not_trusted(world, autojump_clock):
+async def test_operation_without_a_seal_is_not_trusted(world, autojump_clock):
     forged = Operation.new(ObjectMeta(name="a", namespace="default", uid="a"), OperationSpec("Restore", "data", LATEST))
     forged = forged.with_status(requester=OperationRequester("ann", ("system:masters",)), revision=world.store.revision)
     world.store.commit(Txn("", (), (put(forged.obj),)))
-    assert "earlier version" in (await outcome(world)).message
+    assert "no valid seal" in (await outcome(world)).message
 
     await start_slow_restore(world)
     running = world.operations[1].obj

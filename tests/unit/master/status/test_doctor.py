@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.messages import Request
 from tests.simulation.cluster.world import world_of
 
 
-async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(autojump_clock: MockClock) -> None:
+async def test_all_hosts_are_checked_and_failing_silent_or_skewed_ones_are_reported(autojump_clock: MockClock) -> None:
     knocked: set[tuple[str, int]] = set()
 
     def instruments(name: str) -> Instruments | None:
@@ -29,7 +29,7 @@ async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(
             knocked.add((address, port))
             return "open"
 
-        return Instruments(check_host, knock) if name not in ("m3", "w3") else None  # older hosts lack this stream
+        return Instruments(check_host, knock) if name not in ("m3", "w3") else None  # these respond with an error
 
     async with world_of(seed=1, masters=3, workers=4, instruments=instruments) as world:
         await trio.sleep(20)
@@ -44,12 +44,8 @@ async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(
         report = await check_all()
         checked = {host.name: [each.value for each in host.checks if each.name == "kernel"] for host in report.hosts}
         assert checked == {"m3": [], "w3": [], "w4": []} | {name: [f"of {name}"] for name in ("m1", "m2", "w1", "w2")}
-        left_out = {each.hurts: each.cause for each in report.problems if each.reason == "NotChecked"}
-        assert {hurts: "older version" in cause for hurts, cause in left_out.items()} == {
-            "master m3": True,
-            "node w3": True,
-            "node w4": False,
-        }
+        left_out = {each.hurts for each in report.problems if each.reason == "NotChecked"}
+        assert left_out == {"master m3", "node w3", "node w4"}
         (skew,) = (each for each in report.problems if each.reason == "ClockSkew")
         assert skew.hosts == ("m2",)
         assert {address for address, _ in knocked} == {"m1", "m2", "m3"}

@@ -9,14 +9,12 @@ import trio
 
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request
-from orchestr8.master.status.issuer_checks import IssuerChecks
-from orchestr8.rpc.service import RpcService
 from tests.simulation.cluster.world import world_of
 from tests.support.dashboard.masters import ROOT
 
 
 @pytest.mark.slow
-async def test_each_master_reports_its_errors_or_is_unreachable_or_older(autojump_clock, monkeypatch):
+async def test_each_master_reports_its_errors_or_is_unreachable(autojump_clock):
     body = json.dumps({"issuers": [{"url": "https://dex.default.svc"}]}).encode()
     async with world_of(seed=1, masters=3, workers=0) as world:
 
@@ -30,6 +28,3 @@ async def test_each_master_reports_its_errors_or_is_unreachable_or_older(autojum
         assert await check() == (["m1", "m2", "m3"], [], [])
         await world.masters["m3"].kill()
         assert await check() == (["m1", "m2"], ["m3"], [])
-        monkeypatch.setattr(IssuerChecks, "service", lambda _: RpcService())
-        await world.masters["m3"].start()
-        assert await check() == (["m1", "m2"], [], ["m3"])

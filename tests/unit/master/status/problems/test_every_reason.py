@@ -60,7 +60,7 @@ NO_COMMAND = {
 NOT_RUN = {
     "it would change the clock or kernel of the machine that runs the tests": "ClockSkew LowLimit",
     "it installs packages": """
-        UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SitesUnsupported SourceProgramMissing""",
+        UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SourceProgramMissing""",
 }
 
 
