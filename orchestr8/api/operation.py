@@ -1,7 +1,7 @@
 """Operation, the stored form of long work such as a restore.
 
-It is a bundled custom kind, so masters of earlier releases can store and serve it. A definition cannot extend the
-built-in group orchestr8.io, which is why the kind has a group of its own.
+It is a bundled custom kind. A definition cannot extend the built-in group orchestr8.io, which is why the kind has a
+group of its own.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` separates the requester's later revocations from earlier ones. It is not part of
-    ``requester``, because earlier releases would then compute another seal.
+    ``requester``, because the seals of stored operations cover that field.
     """
 
     phase: str = ""
@@ -199,7 +199,7 @@ class Operation(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, obj: CustomObject) -> Operation:
-        """Return the view. A malformed spec or status, which an earlier master may have admitted, is empty."""
+        """Return the view. A malformed spec or status is empty."""
         return cls(obj, convert_or_default(obj.spec, OperationSpec), convert_or_default(obj.status, OperationStatus))
 
     @classmethod

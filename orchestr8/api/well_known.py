@@ -79,12 +79,8 @@ DOCKER_OPTIONS = "orchestr8.io/docker-options"  # on a pod; see pods/docker_opti
 INSPECT_IMAGES = "orchestr8.io/inspect-images"  # on a pod; see images/inspection.py
 RESTART_POLICY = "orchestr8.io/restart-policy"  # on the pod template of a Deployment or ReplicaSet: OnFailure
 
-# Declared by a node that implements ALL_PORTS, RESOLVES_TO, DOCKER_OPTIONS and INSPECT_IMAGES
-DOCKER_FEATURE = "DockerCompatibility"
-
 # Annotation of a NetworkPolicy. If it is "true", the egress rules of its pods also apply to their own node, except DNS.
 ISOLATE_FROM_NODE = "orchestr8.io/isolate-from-node"
-ISOLATION_FEATURE = "NodeIsolation"  # declared by a node that implements it
 ISOLATION_POLICY = "clone-isolation"  # the name of such a policy in the copy of a namespace
 BUILD_POLICY = "clone-builds"  # the policy that lets the builds of a preview download packages
 

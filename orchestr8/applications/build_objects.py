@@ -109,7 +109,7 @@ def build_inputs_digest(
     """Return the tag of a built image. ``base_digests`` are those of the base images that the cluster has loaded."""
     options = [sorted(args.items()), target, architecture]
     options += sorted(secret_ids)  # only the IDs: a digest of a value would let others guess it
-    options += ["rewritten"] if is_rewritten else []  # a released worker may misread it
+    options += ["rewritten"] if is_rewritten else []  # part of the tags of existing images
     return short_digest(json.dumps([files_digest, dockerfile, sorted(base_digests), options]))
 
 

@@ -54,7 +54,7 @@ class FollowRequest(
     """A request to release each new commit. ``release`` has no image. ``no_cache`` applies to the next release.
 
     ``previews`` and ``other_previews`` are patterns for the branches that get a preview. None keeps the earlier ones.
-    Defaults are omitted because earlier masters reject new fields.
+    Defaults are omitted because a 0.3.0 master rejects the fields that it does not know.
     """
 
     location: GitLocation

@@ -86,7 +86,7 @@ class DeployOptions(
 ):
     """An application. It gets a Service if it has a ``port``, and an Ingress if it also has a ``host``.
 
-    hosts.py describes the other host names. Defaults are omitted because earlier masters reject new fields.
+    hosts.py describes the other host names. Defaults are omitted because a 0.3.0 master rejects unknown fields.
 
     A pod is ready when ``health_path`` responds successfully, or else when the image's HEALTHCHECK passes, or else
     when its port accepts connections.

@@ -1,7 +1,6 @@
 """The Ingress that serves the dashboard and git webhooks under a host name, for `dashboard --host`. Pure.
 
-Its backend is not a Service, so no editor of another namespace can redirect it, and an earlier leader, which could not
-verify the masters, serves nothing.
+Its backend is not a Service, so no editor of another namespace can redirect it.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ class ReleaseRequest(
     With a ``project`` or a ``database``, ``application`` has only the name, the host names, the port and the origin.
 
     - ``source``: what the Application records about the files, for the next `deploy`.
-    - ``deleted_data``: what to do if a new claim's name has earlier data. Clients of version 0.2 decide by themselves.
+    - ``deleted_data``: what to do if a new claim's name has earlier data.
     - ``details``: what the client knows about the image.
     - ``release_command``: None keeps the remembered command, and "" removes it.
     - ``ignore_rehearsal``: a failed rehearsal is only a warning. No later release inherits this.

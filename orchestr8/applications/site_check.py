@@ -84,7 +84,7 @@ def certificate_obstacle(
     """Explain why there is no certificate. ``old_failures`` predate the change, so a retry may still succeed."""
     if failures:
         hint = f"point {host} at {some_addresses(report)} and open port 80; the order is retried by itself"
-        if report.get("dns01"):  # absent on older masters
+        if report["dns01"]:
             hint = "orchestr8 certificate dns check"
         patience_seconds = _PERSISTENT_SECONDS if failures == old_failures else 0
         text = f"no certificate for {failures[-1]['message']}"

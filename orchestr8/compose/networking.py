@@ -1,8 +1,7 @@
 """Convert a service's DNS names, published ports and networks. Pure.
 
 A headless Service provides the name. It resolves to a second Service, which forwards every port and keeps its address
-when a pod is replaced; on a node of an earlier release it resolves to the pods. Networks become pod labels, and a
-NetworkPolicy admits only pods that share a network.
+when a pod is replaced. Networks become pod labels, and a NetworkPolicy admits only pods that share a network.
 """
 
 from __future__ import annotations

@@ -35,7 +35,6 @@ from orchestr8.master.controllers.network import (
     ip_addresses,
     load_balancers,
     node_ipam,
-    node_isolation,
     overlay_mode,
     service_addresses,
     service_cidrs,
@@ -92,7 +91,6 @@ _SUBJECTS = {
     daemonset: ("DaemonSet",),
     deployment: ("Deployment",),
     disruption: ("PodDisruptionBudget",),
-    node_isolation: ("NetworkPolicy",),
     replicaset: ("ReplicaSet", "ReplicationController"),
     replication: ("PersistentVolume",),
     resource_quotas: ("ResourceQuota",),
@@ -156,7 +154,6 @@ def controllers(
         _controller("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
         _controller("overlay-controller", overlay_mode, "Node", "ClusterSettings"),
         _controller("node-controller", node_lifecycle, "Node", "Pod", "ClusterSettings", detector=detector),
-        _controller("isolation-controller", node_isolation, "NetworkPolicy", "Node", "Pod"),
         _controller(
             "build-policy-controller",
             build_policies,

@@ -17,9 +17,7 @@ from collections import Counter
 from pathlib import Path
 
 import trio
-from msgspec.structs import replace
 
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.state.batches import put
@@ -56,11 +54,6 @@ def _deployment(replicas, labels=None, env=(), tolerations=(), **spec):
     template["spec"] |= {"tolerations": [*tolerations, {"operator": "Exists"}], **spec}
     template["spec"]["containers"][0]["env"] = env
     return [document]
-
-
-def _node(name):
-    plain = node(name)
-    return replace(plain, status=replace(plain.status, declared_features=(CLAIMS_FEATURE,)))
 
 
 def _selectors():
@@ -132,7 +125,7 @@ async def _measure(documents, directory):
         store = master.deps.store
         await _wait_until_quiet(store)
         client = ObjectClient.acting_as(master.deps, Identity("bench", ("system:masters",)))
-        await store.propose(Txn("nodes", (), tuple(put(_node(f"w{i}")) for i in range(50))))
+        await store.propose(Txn("nodes", (), tuple(put(node(f"w{i}")) for i in range(50))))
         gc.freeze()
         trio.lowlevel.add_instrument(steps := LongestSteps())
         rejection = None

@@ -15,8 +15,6 @@ import trio
 import yaml
 
 from orchestr8.api import kinds
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
-from orchestr8.api.fields import change
 from tests.cluster.api import Api, until
 from tests.kubernetes.server import PROGRAM, Server
 from tests.support.scheduler.cluster import node
@@ -95,9 +93,7 @@ def theirs(api: Api, pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
 
 async def ours(objects: Sequence[Manifest], pods: Sequence[Manifest], outcome: Outcome) -> list[Any]:
     """Like ``theirs``, for our scheduler. Requires an autojump clock."""
-    node_object = node(NODE, labels=NODE_LABELS)
-    node_object = change(node_object, status=change(node_object.status, declared_features=(CLAIMS_FEATURE,)))
-    async with scheduler(node_object, *map(stored, objects)) as store:
+    async with scheduler(node(NODE, labels=NODE_LABELS), *map(stored, objects)) as store:
 
         def get(written: Manifest) -> Manifest:
             found = store.view().stored(written["kind"], written["metadata"]["namespace"], written["metadata"]["name"])

@@ -61,7 +61,7 @@ def test_a_malformed_option_duration_is_a_usage_error(text):
 
 
 @pytest.mark.parametrize("text", ["+1s", "1us", "1ns", ".5s", "1234567890s"])
-def test_settings_reject_the_durations_that_released_workers_reject(text):
+def test_settings_reject_signs_tiny_units_and_long_numbers(text):
     with pytest.raises(ValueError, match="is not a duration"):
         parse_seconds(text)
 

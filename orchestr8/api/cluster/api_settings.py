@@ -14,8 +14,6 @@ from orchestr8.api.validation.metadata import check_labels
 from orchestr8.util.addresses import is_routable_unicast, parse_address
 
 NAMES_MAX = 32
-API_ADDRESS_FEATURE = "FloatingAPIAddress"  # declared by nodes whose version can announce the address
-HANDOVER_FEATURE = "AddressHandover"  # declared by nodes that also serve Ingress there, and pass on others' connections
 MOVING, CLOSING, IDLE = "Moving", "Closing", "Idle"
 CLOSING_SECONDS = 30.0  # how long a planned stop waits for open requests; longer than the proxy holds one
 NO_ANNOUNCER = (
@@ -71,7 +69,6 @@ def can_announce(node: Node, settings: ApiSettings) -> bool:
     """Return whether the node may announce the floating address while it is healthy."""
     return (
         bool(settings.address)
-        and API_ADDRESS_FEATURE in node.status.declared_features
         and EXCLUDED_LABEL not in node.metadata.labels
         and settings.node_selector.items() <= node.metadata.labels.items()
         and any((":" in each) == (":" in settings.address) for each in node.internal_addresses)

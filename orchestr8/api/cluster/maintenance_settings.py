@@ -119,7 +119,7 @@ def window_zone(name: str) -> dt.tzinfo:
 
 
 def next_opening(settings: MaintenanceSettings, now: dt.datetime) -> WindowOpening | None:
-    """Return the current or next opening, or None if the window is off. An earlier master may store an invalid one."""
+    """Return the current or next opening, or None if the window is off or the stored one is invalid."""
     try:
         return parse_window(settings.window).opening_at(now, window_zone(settings.time_zone))
     except ValueError:

@@ -252,4 +252,4 @@ class EventReport(msgspec.Struct, frozen=True, omit_defaults=True):
     type: str
     reason: str
     message: str
-    purged: PurgedData | None = None  # for the audit log; released masters ignore it
+    purged: PurgedData | None = None  # for the audit log

@@ -9,19 +9,12 @@ import hashlib
 import re
 from functools import lru_cache
 
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.validation import syntax
 
 DRIVER = "devices.orchestr8.io"  # its pools are named after their nodes
-# A node declares this feature if its worker passes claimed devices to containers. Older workers ignore claims.
-CLAIMS_FEATURE = "DynamicResourceAllocation"
 _LABEL_CHARS = 63
 _ATTRIBUTE_BYTES = 64
 _DIGEST_CHARS = 8
-
-
-def supports_claims(node: Node) -> bool:
-    return CLAIMS_FEATURE in node.status.declared_features
 
 
 @lru_cache(8_192)

@@ -2,7 +2,7 @@
 
 A pod with the annotation ``INSPECT_IMAGES`` starts no container. Its node ensures each container's image as usual, with
 the pod's pull policy and pull secrets, and then reports the container as terminated with an ``ImageReport`` as its
-message. An older node tries to run the container instead, so its command should not exist.
+message.
 """
 
 from __future__ import annotations

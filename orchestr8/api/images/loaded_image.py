@@ -19,9 +19,7 @@ from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
 
 FETCHING, LOADED, FAILED = "Fetching", "Loaded", "Failed"
-BACKUP_FEATURE = "ImageBackups"  # declared by a node that serves the image.backup streams
-PRIVATE_FEATURE = "PrivateImages"  # declared by a node that enforces PRIVATE_TO
-# These are annotations, because a released master would drop an unknown field when it writes the status.
+# Annotations of a LoadedImage.
 PRIVATE_TO = "orchestr8.io/namespaces"  # the comma-separated namespaces that may use the image; all if it is absent
 PUBLIC_LAYERS = "orchestr8.io/public-layers"  # the number of a private image's lowest layers that are not secret
 _EMPTY_LAYER_BYTES = 1024

@@ -8,7 +8,7 @@ UNIT_NANOS = {"ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s"
 UNIT_NANOS |= {"m": 60 * 10**9, "h": 3_600 * 10**9}
 _PART = re.compile(rf"([0-9]++(?:\.[0-9]*+)?|\.[0-9]++)({'|'.join(UNIT_NANOS)})")
 _DURATION = re.compile(rf"[+-]?(?:0|(?:{_PART.pattern})+)")
-# Settings have no sign, no unit below ms, no bare ".5" and at most nine digits in a row. Released workers reject those.
+# Settings have no sign, no unit below ms, no bare ".5" and at most nine digits in a row.
 _NOT_IN_SETTINGS = re.compile(r"[-+nuµμ]|(?<![0-9])\.|[0-9]{10}")
 
 

@@ -15,7 +15,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.util.addresses import is_private, parse_address, unicast_address
 
 SITE_LABEL = "orchestr8.io/site"
-# Masters set this at every registration, to the node's outside address or to NO_NAT. Older workers do not get it.
+# Masters set this at every registration, to the node's outside address or to NO_NAT.
 NAT_ANNOTATION = "orchestr8.io/nat"
 NO_NAT = "none"
 _MAIN_SITE = "main"  # the nodes that reach the masters without NAT

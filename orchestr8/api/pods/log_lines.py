@@ -66,7 +66,7 @@ class LogNote(msgspec.Struct, frozen=True, tag="note"):
 class LogMessage(msgspec.Struct, frozen=True, omit_defaults=True):
     """One message from a worker. ``live`` means that all output from before the search has been sent.
 
-    ``keeps_whole_logs`` is set in the first reply to a search for deleted pods. Older workers do not set it.
+    ``keeps_whole_logs`` is set in the first reply to a search for deleted pods. A 0.3.0 master warns without it.
     """
 
     lines: tuple[LogLine, ...] = ()

@@ -13,7 +13,7 @@ from orchestr8.api.operation import BUILD_LOG, NOTE
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod, pull_hint
 from orchestr8.applications.project_request import PendingBuild, ServiceBuild
-from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.errors import Forbidden, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.pods import loaded_on
@@ -39,10 +39,7 @@ async def build_image(session: ReleaseSession, name: str, wanted: ServiceBuild) 
     if wanted.pending is None:
         return wanted
     image, details = await _find_or_build(session, name, wanted, wanted.pending)
-    # A worker of an earlier release does not report the health check.
-    return ServiceBuild(
-        image, msgspec.structs.replace(details, health_check=details.health_check or wanted.details.health_check)
-    )
+    return ServiceBuild(image, details)
 
 
 def last_builds(view: View, namespace: str) -> dict[str, tuple[str, str]]:
@@ -141,23 +138,17 @@ async def _build_on_node(session: ReleaseSession, workload: str, build: PendingB
 
 async def _follow_build(session: ReleaseSession, workload: str, build: PendingBuild, pod_uid: str) -> BuildResult:
     params = msgspec.structs.replace(build.params, pod_uid=pod_uid, keep_context=session.checkout is None)
-    output, is_confirmed = BuildOutput(), not params.secrets
+    output = BuildOutput()
     try:
         async with IMAGE_BUILD.open_on(session.deps.sessions, build.node, params) as stream:
             while True:
                 event = await stream.receive()
-                is_confirmed |= event.has_secrets
-                if not is_confirmed and (event.output or event.result):
-                    raise OperationFailed("a master runs a version that cannot use build secrets", "orchestr8 upgrade")
                 session.run.print(BUILD_LOG, *output.add(event.output))
                 if event.waits_for is not None:
                     step = f"waiting for {event.waits_for}" if event.waits_for else f"building on {build.node}"
                     session.run.progress.step(step)
                 if event.error or event.result:
                     break
-    except (Forbidden, NotFound) as error:
-        message = f"node {build.node} or its master runs a version without builds"
-        raise OperationFailed(message, "orchestr8 upgrade") from error
     except trio.EndOfChannel as error:
         raise Unavailable(f"the connection to node {build.node} was lost during the build") from error
     if event.result is None:

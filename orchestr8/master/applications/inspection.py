@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import NamedTuple
@@ -15,7 +15,6 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.inspection import ALL, INSPECTED, ImageReport, inspection_pods
 from orchestr8.api.operation import TIMED_OUT
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.well_known import DOCKER_FEATURE
 from orchestr8.applications.objects import Document
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
@@ -26,7 +25,6 @@ from orchestr8.store.view import View
 _PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _START_SECONDS = 30.0  # how long a pod may take to reach a node
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-_PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 class InspectionPlace(NamedTuple):
@@ -58,18 +56,16 @@ class InspectionFailure(NamedTuple):
 
 
 class InspectingNodes(NamedTuple):
-    """The names of the cluster's nodes. ``older`` ones are ready but cannot inspect images."""
+    """The names of the cluster's nodes. Only the ready ones can inspect images."""
 
-    capable: list[str]
-    older: list[str]
+    ready: list[str]
     down: list[str]
 
     @classmethod
     def of(cls, view: View) -> InspectingNodes:
-        nodes = cls([], [], [])
+        nodes = cls([], [])
         for each in view.list(Node):
-            ready = nodes.capable if DOCKER_FEATURE in each.status.declared_features else nodes.older
-            (ready if each.is_ready else nodes.down).append(each.metadata.name)
+            (nodes.ready if each.is_ready else nodes.down).append(each.metadata.name)
         return nodes
 
 
@@ -79,12 +75,12 @@ InspectionResults = dict[Inspection, ImageReport | InspectionFailure]
 async def inspect_images(session: ReleaseSession, requests: Iterable[Inspection]) -> InspectionResults:
     """Return the result of each request that the cluster can serve. Raises OperationFailed after the timeout."""
     nodes, groups = InspectingNodes.of(session.view), dict[InspectionPlace, list[Inspection]]()
-    for each in dict.fromkeys(requests) if nodes.capable else ():
+    for each in dict.fromkeys(requests) if nodes.ready else ():
         groups.setdefault(each.place, []).append(each)
     async with AsyncExitStack() as cleanup:
         pods = {}
         for place, group in groups.items():
-            if name := await _create_pod(session, group, _placement(place, nodes.older)):
+            if name := await _create_pod(session, group, _placement(place)):
                 cleanup.push_async_callback(session.clean_up_pod, name)
                 pods[name] = group
         return await _collect(session, pods) if pods else {}
@@ -107,20 +103,12 @@ async def _create_pod(session: ReleaseSession, requests: list[Inspection], spec:
     return ""
 
 
-def _placement(place: InspectionPlace, older: Sequence[str]) -> Document:
+def _placement(place: InspectionPlace) -> Document:
     if place.node:
         return {"nodeName": place.node, "tolerations": [{"operator": "Exists"}]}
     spec: Document = json.loads(place.fields)
     terms = spec.pop("terms", [])
-    rules: Document = {_REQUIRED: {"nodeSelectorTerms": terms}} if terms else {}
-    if older:  # the workload may be confined to such a node, but any other one can report on its image
-        not_older = [{"key": "metadata.name", "operator": "NotIn", "values": [each]} for each in older]
-        selected = [
-            {"key": key, "operator": "In", "values": [value]} for key, value in spec.pop("nodeSelector", {}).items()
-        ]
-        preferred = [{"weight": 100, "preference": each} for each in (*terms, {"matchExpressions": selected})]
-        rules = {_REQUIRED: {"nodeSelectorTerms": [{"matchFields": not_older}]}, _PREFERRED: preferred}
-    return spec | {"affinity": {"nodeAffinity": rules}} if rules else spec
+    return spec | {"affinity": {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": terms}}}} if terms else spec
 
 
 async def _collect(session: ReleaseSession, pods: Mapping[str, list[Inspection]]) -> InspectionResults:

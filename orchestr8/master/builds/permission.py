@@ -8,7 +8,7 @@ from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.builds import CONFINED_FEATURE, CONFINED_NEEDS
-from orchestr8.api.images.loaded_image import PRIVATE_FEATURE, LoadedImage
+from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.errors import BadRequest, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
@@ -26,17 +26,9 @@ def to_build(namespace: str) -> Attributes:
 
 
 def check_may_build(identity: Identity, view: View, namespace: str) -> None:
-    """Raise Forbidden unless the user may build in the namespace now."""
-    if authorization.is_admin(identity, view):
-        return
-    authorization.check(identity, to_build(namespace), view)
-    if older := [
-        each.metadata.name for each in view.list(Node) if PRIVATE_FEATURE not in each.status.declared_features
-    ]:
-        raise Forbidden(
-            f"only administrators may build while node {older[0]} runs a version that cannot keep images private: "
-            "ask an administrator to run `orchestr8 upgrade`"
-        )
+    """Raise Forbidden unless the user may build in the namespace."""
+    if not authorization.is_admin(identity, view):
+        authorization.check(identity, to_build(namespace), view)
 
 
 def check_untrusted_build(view: View, namespace: str, node_name: str) -> None:

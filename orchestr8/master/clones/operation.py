@@ -35,7 +35,7 @@ from orchestr8.master.clones import record
 from orchestr8.master.clones.host_names import check_copy_hosts
 from orchestr8.master.clones.record import NamespaceCopy
 from orchestr8.master.clones.removal import delete_copy
-from orchestr8.master.clones.request import CLONE, check_may_clone, check_nodes
+from orchestr8.master.clones.request import CLONE, check_may_clone
 from orchestr8.master.clones.session import CloneSession
 from orchestr8.master.clones.volumes import check_volumes, copy_volumes, with_earlier_versions
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
@@ -48,7 +48,6 @@ from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import is_generated_for
 
-_CREATED_BY = "orchestr8.io/created-by-operation"  # on the Namespace, for a leader of an earlier release
 _QUIET_SECONDS = 900.0
 
 
@@ -65,7 +64,7 @@ def already_exists(name: str) -> AlreadyExists:
 async def perform_clone(run: OperationRun) -> None:
     session = CloneSession(run)
     check_may_clone(session.view, run.requester, session.source, session.copy)
-    check_nodes(session.view)
+
     if run.is_committed:
         await _wait_for_quiet(session)
     if session.parameters.from_backup and not run.is_committed:
@@ -181,7 +180,6 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
     source = session.view.get(Namespace, "", session.source)
     if not session.run.state(_State).has_data:
         document = clone.copy_namespace(options, source.metadata.labels if source is not None else {})
-        document["metadata"]["annotations"][_CREATED_BY] = operation.obj.metadata.uid
         await session.create(document)
         await deps.store.read_barrier()
     if (namespace := _own_namespace(session)) is None:

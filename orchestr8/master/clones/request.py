@@ -7,14 +7,11 @@ from typing import Annotated
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.operation import PointInTime
-from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.clones.record import PreviewOf
-from orchestr8.master.policy.node_isolation import can_isolate
 from orchestr8.store.view import View
 
 CLONE = "NamespaceClone"
@@ -31,7 +28,7 @@ class NamespaceCloneRequest(msgspec.Struct, frozen=True, kw_only=True, rename="c
     host: str = ""
     ttl_seconds: Annotated[int, msgspec.Meta(ge=0, le=10 * _YEAR_SECONDS)] | None = None
     from_backup: bool = False
-    at: PointInTime | msgspec.UnsetType = msgspec.UNSET  # a leader of an earlier release rejects the field
+    at: PointInTime | msgspec.UnsetType = msgspec.UNSET
     wait_seconds: Annotated[float, msgspec.Meta(ge=0, le=86_400)] = 120.0
 
 
@@ -40,7 +37,7 @@ class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
 
     preview: PreviewOf | None = None
     main_host: str = ""
-    rehearsal: str | msgspec.UnsetType = msgspec.UNSET  # a leader of an earlier release rejects the field
+    rehearsal: str | msgspec.UnsetType = msgspec.UNSET
     images: dict[str, str] | msgspec.UnsetType = msgspec.UNSET  # replacements for tags that may have moved
 
 
@@ -65,12 +62,3 @@ def check_may_clone(view: View, user: Identity, source: str, copy: str = "", act
         to_delete_namespace(copy),
     ):
         check(user, permission, view, describe_needed_role(action))
-
-
-def check_nodes(view: View) -> None:
-    """Raise Conflict if a node would let the copy reach production through the node's own Ingress proxy."""
-    if old := [each.metadata.name for each in view.list(Node) if not can_isolate(each)]:
-        raise Conflict(
-            f"node {old[0]} cannot close a copy's outgoing traffic, because its worker is too old or has never "
-            "connected: run `orchestr8 upgrade`, or remove the node"
-        )

@@ -27,7 +27,6 @@ from orchestr8.master.clones.request import (
     CLONE,
     NamespaceCloneRequest,
     check_may_clone,
-    check_nodes,
     describe_needed_role,
 )
 from orchestr8.master.operations.route import operation_spec, start_operation
@@ -57,13 +56,12 @@ async def _clone(deps: FeatureDeps, call: Call, source: str, request: NamespaceC
     def check_new() -> None:
         view = deps.store.view()
         if (existing := view.get(Namespace, "", request.copy)) is None:
-            check_nodes(view)
-        elif existing.metadata.deletion_timestamp is not None:
+            return
+        if existing.metadata.deletion_timestamp is not None:
             raise Conflict(f"namespace {request.copy} is still being deleted: try again when it is gone")
-        elif (unfinished := record.find_copy(view, request.copy)) is not None and not unfinished.is_complete:
+        if (unfinished := record.find_copy(view, request.copy)) is not None and not unfinished.is_complete:
             raise Conflict(f"operation {unfinished.operation} is creating {request.copy} with other options")
-        else:
-            raise already_exists(request.copy)
+        raise already_exists(request.copy)
 
     for name in (source, request.copy):
         if problem := syntax.label(name):

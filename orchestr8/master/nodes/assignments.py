@@ -21,7 +21,6 @@ from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.cluster.runtime_class import RuntimeClass
 from orchestr8.api.cluster.settings import ClusterSettings
-from orchestr8.api.devices.node_devices import supports_claims
 from orchestr8.api.devices.pod_claims import claim_names
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
@@ -34,7 +33,6 @@ from orchestr8.api.well_known import SPARE_DISK, ZONE_LABEL
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyPeerSets
 from orchestr8.master.nodes.reports import must_remove_directory
-from orchestr8.master.policy.node_isolation import can_isolate, isolating_policies
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.batches import batches
 from orchestr8.rpc.methods.nodes import AssignedObject, AssignmentsMessage
@@ -84,15 +82,14 @@ class NodeAssignments:
         self._sent: dict[Key, int] = {}  # hashes, because the data would keep an old version of every pod in memory
         self._pods: dict[Key, frozenset[Key]] = {}
 
-    def full_state(self, view: View, *, with_public: bool = True) -> list[AssignmentsMessage]:
+    def full_state(self, view: View) -> list[AssignmentsMessage]:
         """Return messages with the node's complete state, discarding the record of earlier messages.
 
-        Without ``with_public``, the only public objects are its own Node and the settings, which refer to Secrets.
+        The only public objects are its own Node and the settings, which refer to Secrets. The others go in packs.
         """
         self.refers_to, self._sent, self._pods = {}, {}, {}
         self.policies.close()
-        kinds = PUBLIC_KINDS if with_public else ("ClusterSettings",)
-        keys = [Key("Node", "", self.node), *(stored.key for kind in kinds for stored in view.stored_list(kind))]
+        keys = [Key("Node", "", self.node), *(stored.key for stored in view.stored_list("ClusterSettings"))]
         keys += [stored.key for stored in view.stored_list("PersistentVolume")]
         keys += [_key(pod) for pod in view.pods_on(self.node)]
         updates = [(key, data) for key, data in self._collect_updates(view, keys) if data is not None]
@@ -120,9 +117,6 @@ class NodeAssignments:
         claims = {key for key in dirty if key.kind == "PersistentVolumeClaim"}
         if claims:  # a newly bound claim adds a reference to its volume
             dirty |= dict.fromkeys(pod for pod, needs in self._pods.items() if needs & claims)
-        if namespaces := {key.namespace for key in dirty if key.kind == "NetworkPolicy"}:  # see _is_assigned
-            waiting = (pod for pod in view.pods_on(self.node) if not pod.status.start_time)
-            dirty |= {_key(pod): None for pod in waiting if pod.metadata.namespace in namespaces}
         for key in [key for key in dirty if key.kind in ("Pod", "ClusterSettings", "PersistentVolume")]:
             for reference in self._update_references(view, key):
                 dirty[reference] = None
@@ -151,7 +145,7 @@ class NodeAssignments:
         elif key.kind == "PersistentVolume":
             if new := _secrets_for_copy(view.get(PersistentVolume, "", key.name), self.node):
                 self._pods[key] = new
-        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_assigned(view, pod):
+        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and pod.spec.node_name == self.node:
             # Logs of deleted pods are stored under the namespace's uid, so that a re-created namespace cannot read
             # them.
             new = old | {Key("Namespace", "", key.namespace)}
@@ -166,28 +160,12 @@ class NodeAssignments:
                 del self.refers_to[reference]
         return new ^ old
 
-    def _is_assigned(self, view: View, pod: Pod) -> bool:
-        """Return whether the pod should be sent to this node.
-
-        An older worker would start a pod with resource claims without its devices, and a pod of an isolated namespace
-        with access to the node. It is only sent such a new pod once the pod is being deleted.
-        """
-        if pod.spec.node_name != self.node:
-            return False
-        if pod.status.start_time or pod.metadata.deletion_timestamp:
-            return True
-        node = view.get(Node, "", self.node)
-        if not can_isolate(node) and isolating_policies(view, pod.metadata.namespace):
-            return False
-        return not pod.spec.resource_claims or (node is not None and supports_claims(node))
-
     def _visible_data(self, view: View, key: Key) -> bytes | None:
         if key.kind in ("NetworkPolicy", "PeerSet"):
             return self.policies.data(view, key)
         stored = view.stored(*key)
         if stored is None and key.kind == "RuntimeClass" and key in self.refers_to:
-            # Send a class without a handler to keep the pod from starting. Sending nothing would not work, because
-            # older masters never send classes.
+            # A class without a handler keeps the pod from starting. The worker would take no class for the default.
             return codec.encode(RuntimeClass(metadata=ObjectMeta(name=key.name)))
         if stored is None:
             return None

@@ -41,11 +41,10 @@ _FULL_STATE_TURN_SECONDS = 1.0  # after this, a slow worker no longer holds up t
 
 
 class Feed:
-    """Pending updates for one worker. An older worker cannot read packs, and gets public objects like its own."""
+    """Pending updates for one worker."""
 
-    def __init__(self, node: str, peers: PolicyPeerSets, *, reads_packs: bool = False) -> None:
+    def __init__(self, node: str, peers: PolicyPeerSets) -> None:
         self.assigned = NodeAssignments(node, peers)
-        self.reads_packs = reads_packs
         # Statuses reported by this worker, in the form in which they will be stored.
         self.reported_statuses: dict[Key, PodStatus] = {}
         self.needs_full_state = True
@@ -68,10 +67,7 @@ class Feed:
             self.mark_all()
 
     def add_batch(self, batch: PublicBatch, backlog_bytes: int) -> None:
-        if not self.reads_packs:
-            for key in batch.keys:
-                self.mark(key)
-        elif self._packed_bytes > backlog_bytes:
+        if self._packed_bytes > backlog_bytes:
             self.mark_all()
         elif not self.needs_full_state:
             self._packs += batch.packs
@@ -86,8 +82,8 @@ class Feed:
 
     def full_state(self, view: View, public: PublicObjects) -> list[AssignmentsMessage]:
         self.needs_full_state, self.sent_revision = False, view.revision
-        own = self.assigned.full_state(view, with_public=not self.reads_packs)
-        return with_packs(public.full_state(view), own, view.revision) if self.reads_packs else own
+        own = self.assigned.full_state(view)
+        return with_packs(public.full_state(view), own, view.revision)
 
     def changes(self, view: View, marked_revision: int) -> list[AssignmentsMessage]:
         """Return the messages to send now.
@@ -120,8 +116,8 @@ class Feeds:
         self._broadcast_due = Wakeup()
         self._full_states = trio.CapacityLimiter(_FULL_STATES_AT_ONCE)
 
-    async def serve(self, node: str, stream: ReplyStream[AssignmentsMessage], *, reads_packs: bool) -> None:
-        with self._subscribe(node, reads_packs) as feed:
+    async def serve(self, node: str, stream: ReplyStream[AssignmentsMessage]) -> None:
+        with self._subscribe(node) as feed:
             while True:
                 if self._public.has_dependencies or len(self._feeds) <= _FEEDS_AT_ONCE:
                     self._seal()
@@ -156,8 +152,8 @@ class Feeds:
             feed.reported_statuses[pod] = status
 
     @contextmanager
-    def _subscribe(self, node: str, reads_packs: bool) -> Iterator[Feed]:
-        feed = Feed(node, self._peers, reads_packs=reads_packs)
+    def _subscribe(self, node: str) -> Iterator[Feed]:
+        feed = Feed(node, self._peers)
         self._feeds.setdefault(node, {})[feed] = None
         try:
             yield feed

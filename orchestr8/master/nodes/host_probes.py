@@ -1,7 +1,7 @@
 """Ping the hosts of nodes that have stopped sending heartbeats, for controllers/node/failure_detector.py.
 
 Runs on the leader. The leader and two other nodes ping the host concurrently, and repeat this while the result can
-affect readiness or eviction. One reply is enough. Nodes that run an older version cannot ping and are ignored.
+affect readiness or eviction. One reply is enough.
 
 Only nodes of the same site are asked, because the host's address may belong to a stranger elsewhere. If no node of a
 remote site responds, the site's connection is probably down, and nothing is known about the host.
@@ -141,7 +141,7 @@ class HostProber:
                     record((await stream.receive()).answers)
                     witnesses.append(peer)
             except (Orchestr8Error, trio.EndOfChannel):
-                return  # the peer has disconnected or runs an older version: ignore it
+                return  # the peer has disconnected
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cancel_after_running, nursery.cancel_scope, _ROUND_SECONDS)

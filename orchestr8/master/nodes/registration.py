@@ -15,7 +15,6 @@ import msgspec
 
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION, advertised, device_resources
 from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition, NodeSpec, NodeStatus
-from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta, with_metadata
@@ -34,8 +33,6 @@ from orchestr8.api.well_known import (
     ZONE_LABEL,
 )
 from orchestr8.errors import Cause, Invalid
-from orchestr8.master.state.record_keys import UPGRADE_FIELD, UPGRADE_KEY
-from orchestr8.store.view import View
 from orchestr8.util.addresses import unicast_address
 from orchestr8.util.clock import to_seconds
 
@@ -74,40 +71,18 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
     return _with_report(msgspec.structs.replace(existing, metadata=metadata), sent.status, now)
 
 
-class _LastUpgrade(msgspec.Struct, frozen=True, rename="camel"):
-    """The part of upgrade/record.py's record that concerns workers."""
-
-    old_can_pin: bool = False
-
-
-def may_pin_sandboxes(view: View, sent: Node) -> bool:
-    """Return whether pods without an infra container would survive a rollback. ``view`` predates the registration."""
-    record = view.get(ConfigMap, UPGRADE_KEY.namespace, UPGRADE_KEY.name)
-    if record is None:  # an upgrade over SSH leaves no record, and rolls back a new version that is not healthy
-        known = view.get(Node, "", sent.metadata.name) or sent
-        return len({each.status.node_info.kubelet_version for each in (known, sent) if each.status.node_info}) <= 1
-    try:
-        return msgspec.json.decode(record.data.get(UPGRADE_FIELD, ""), type=_LastUpgrade).old_can_pin
-    except msgspec.MsgspecError:
-        return False
-
-
 def detect_nat(sent: Node, local_ip: str, source_ip: str) -> str:
     """Return the NAT annotation for a connection that left from ``local_ip`` and arrived from ``source_ip``.
 
-    The result is "" for an older worker. A connection from another of the host's addresses says nothing about the
-    node's own address, which may be on a VPN.
+    A connection from another of the host's addresses says nothing about the node's own address, which may be on a VPN.
     """
-    if not local_ip:
-        return ""
     source = unicast_address(source_ip)
     return source if source and source != local_ip and local_ip in sent.internal_addresses else NO_NAT
 
 
 def with_nat(node: Node, nat: str) -> Node:
     """Return the Node with the result of ``detect_nat``."""
-    others = {key: value for key, value in node.metadata.annotations.items() if key != NAT_ANNOTATION}
-    return with_metadata(node, annotations={**others, NAT_ANNOTATION: nat} if nat else others)
+    return with_metadata(node, annotations={**node.metadata.annotations, NAT_ANNOTATION: nat})
 
 
 def merged_report(existing: Node, status: NodeStatus, now: dt.datetime) -> Node:

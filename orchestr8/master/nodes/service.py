@@ -155,7 +155,6 @@ class NodeService:
             # Otherwise the worker would wait here for a leader until its lease expired, although another master could
             # serve it.
             raise Unavailable(_NO_MAJORITY)
-        may_pin = registration.may_pin_sandboxes(self._store.view(), sent)
         await self._write(step, creator=peer.name)
         self.workers.use_registered(name, peer)
         interval = self.heartbeats.interval_seconds
@@ -163,7 +162,7 @@ class NodeService:
         node = self._store.view().get(Node, "", name)
         pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
         masters = list(self._members.values())
-        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, may_pin, history)
+        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, interval, masters, history=history)
 
     async def _confirm_history(self, peer: RpcPeer, params: None) -> node_rpc.RaftHistory:
         await self._store.read_barrier()
@@ -185,7 +184,6 @@ class NodeService:
             self.heartbeats.expect_restart(name, now)
         return node_rpc.HeartbeatResult(
             list(self._members.values()),
-            apart=True,
             interval_seconds=self.heartbeats.interval_seconds,
             outlasted_epoch=self._outlasted_epoch(),
         )
@@ -270,7 +268,7 @@ class NodeService:
     ) -> None:
         # A partitioned master would send stale state, which could make the worker stop pods.
         await self._store.read_barrier()
-        await self._feeds.serve(node_name(peer), stream, reads_packs=params.reads_packs)
+        await self._feeds.serve(node_name(peer), stream)
 
     # -- writing --------------------------------------------------------------------------------------
 

@@ -64,7 +64,7 @@ class RuleConfirmations:
     async def wait_for_namespace(self, namespace: str, silence_seconds: float = limits.RULES_SILENCE_SECONDS) -> None:
         """Wait until the namespace's Services lead to the pods that are ready now. This never fails.
 
-        A node that does not respond, or is too old to, is assumed to have the rules after ``silence_seconds``.
+        A node that does not respond is assumed to have the rules after ``silence_seconds``.
         """
         with trio.move_on_after(limits.RULES_SECONDS_MAX):
             for stored in list(self._store.view().stored_list("Service", namespace)):
@@ -136,6 +136,6 @@ class RuleConfirmations:
                 async with RULES_LOADED.open_on(self._sessions, node, params) as stream:
                     worker.revision = await stream.receive()
                 worker.loading_at = trio.current_time() if worker.revision < self._requested else -math.inf
-            except (Orchestr8Error, trio.EndOfChannel):  # it has disconnected, cannot load rules, or is older
+            except (Orchestr8Error, trio.EndOfChannel):  # it has disconnected, or cannot load rules
                 await trio.sleep(_RETRY_SECONDS)
         worker.is_being_asked = False

@@ -57,7 +57,7 @@ class ReportParams(msgspec.Struct, frozen=True):
 
     Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
     can be discarded. ``silent`` names the nodes whose heartbeats have stopped, and ``skipping`` holds the seconds
-    for which others will send none. Older masters send neither, and no ``history``.
+    for which others will send none. A 0.3.0 master sends no ``history``.
     """
 
     master: str
@@ -173,7 +173,7 @@ class WorkerSessions:
             try:
                 responses.append(await method.call(link, params))
             except Orchestr8Error:
-                return  # the master is shutting down or runs an older version
+                return  # the master is shutting down
 
         with trio.move_on_after(_CALL_TIMEOUT_SECONDS):
             async with trio.open_nursery() as nursery:

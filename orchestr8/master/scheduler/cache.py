@@ -34,7 +34,6 @@ from orchestr8.master.scheduler.info import (
     PodInfo,
     node_info,
 )
-from orchestr8.master.scheduler.isolation import IsolationIndex
 from orchestr8.master.scheduler.pod_requests import allocated_beyond_spec
 from orchestr8.master.scheduler.scores import STATIC_SCORES
 from orchestr8.master.scheduler.volumes import STORAGE_KINDS, VolumeIndex
@@ -100,8 +99,7 @@ class SchedulerCache:
         self.nominated_pods: dict[tuple[str, str], PodInfo] = {}  # pending pods with a nominated node
         self.unreadable: set[Key] = set()  # objects that caused an unexpected error; loop.py adds them again
         self.affinity = AffinityIndex(self.pods)
-        self._isolation = IsolationIndex()
-        self._families = PodFamilies(self._isolation.is_isolated)
+        self._families = PodFamilies()
         self._nodes: dict[str, NodeInfo] = {}
         self._usage: dict[str, NodeAllocation] = {}
         self._sorted_nodes: list[NodeInfo] | None = None
@@ -155,22 +153,18 @@ class SchedulerCache:
             return self._put_csi_node(key.name, after)
         if key.kind == "Namespace":
             return self._put_namespace(key.name, after)
-        if key.kind == "NetworkPolicy":
-            self._refresh_pods(self._isolation.put_policy(key.namespace, key.name, after))
         if key.kind == "Pod":
             return self.remove_pod(key.namespace, key.name)
         return self.remove_node(key.name) if key.kind == "Node" else ClusterEvent.NONE
 
     def put(self, obj: Object) -> None:
-        """Add a Pod, Node, Namespace, NetworkPolicy, or a storage or device object. Other kinds are ignored."""
+        """Add a Pod, Node, Namespace, or a storage or device object. Other kinds are ignored."""
         if isinstance(obj, Pod):
             self.put_pod(obj)
         elif isinstance(obj, Node):
             self.put_node(obj)
         elif isinstance(obj, Namespace):
             self._put_namespace(obj.metadata.name, obj)
-        elif obj.kind == "NetworkPolicy":
-            self._refresh_pods(self._isolation.put_policy(obj.metadata.namespace, obj.metadata.name, obj))
         elif obj.kind == "CSINode":
             self._put_csi_node(obj.metadata.name, obj)
         elif obj.kind in STORAGE_KINDS:
@@ -187,7 +181,6 @@ class SchedulerCache:
         key = (pod.metadata.namespace or "", pod.metadata.name or "")
         before = self.pods.get(key)
         rivals = self._volumes.put_pod(pod)
-        self._isolation.put_pod(key, pod)
         if pod.spec.resource_claims and not pod.spec.node_name:
             self._device_pods[key] = pod
         elif self._device_pods:
@@ -205,7 +198,6 @@ class SchedulerCache:
         events = self._release(before) | self._update_affinity_index(before, None)
         self.nominated_pods.pop((namespace, name), None)
         self._device_pods.pop((namespace, name), None)
-        self._isolation.put_pod((namespace, name), None)
         self._refresh_pods(self._volumes.remove_pod(namespace, name))
         return events
 
@@ -345,7 +337,7 @@ class SchedulerCache:
 
 def in_dependency_order(view: View) -> list[StoredObject]:
     """Return the objects to build the cache from: volumes and devices first, then nodes, then pods."""
-    kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "CSINode", "Namespace", "NetworkPolicy", "Node", "Pod")
+    kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "CSINode", "Namespace", "Node", "Pod")
     return [stored for kind in kinds for stored in view.stored_list(kind)]
 
 
@@ -378,7 +370,6 @@ def _node_change_events(old: NodeInfo, new: NodeInfo) -> ClusterEvent:
     grew = any(getattr(new, field) > getattr(old, field) for field in amounts)
     if (
         grew
-        or new.runs_claims > old.runs_claims
         or not new.features <= old.features
         or any(amount > old.extended.get(name, 0) for name, amount in new.extended.items())
     ):

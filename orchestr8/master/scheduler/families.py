@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from weakref import WeakValueDictionary, ref
 
 import msgspec
@@ -25,8 +24,7 @@ from orchestr8.master.scheduler.pod_requests import allocated_beyond_spec, pod_r
 class PodFamilies:
     """Interning table for families and requirements. Entries live as long as they are referenced."""
 
-    def __init__(self, is_isolated: Callable[[str], bool] = lambda namespace: False) -> None:
-        self._is_isolated = is_isolated
+    def __init__(self) -> None:
         self._requirements: WeakValueDictionary[object, NodeRequirements] = WeakValueDictionary()
         self._families: WeakValueDictionary[object, PodFamily] = WeakValueDictionary()
         self._last: tuple[object, ref[PodFamily]] | None = None
@@ -83,8 +81,7 @@ class PodFamilies:
         if devices is not None:
             return self._read_family(pod, volumes, devices)
         spec = msgspec.structs.replace(pod.spec, node_name=None)
-        meta = pod.metadata
-        inputs = meta.owner_references, spec, allocated_beyond_spec(pod), volumes, self._is_isolated(meta.namespace)
+        inputs = pod.metadata.owner_references, spec, allocated_beyond_spec(pod), volumes
         family = self._last[1]() if self._last is not None and self._last[0] == inputs else None
         if family is None:
             family = self._read_family(pod, volumes, None)
@@ -117,7 +114,6 @@ class PodFamilies:
             spec.tolerations,
             tuple(sorted(_images(spec))),
             volumes,
-            self._is_isolated(pod.metadata.namespace),
         )
         requirements = self._requirements.get(key)
         if requirements is None:

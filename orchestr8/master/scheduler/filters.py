@@ -36,7 +36,6 @@ from orchestr8.master.scheduler.framework import (
     short_size,
 )
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequirements, PodFamily
-from orchestr8.master.scheduler.isolation import NodeIsolationFilter
 from orchestr8.master.scheduler.volume_filters import VolumeCapacityFilter, VolumeClaimsFilter, VolumeNodeAffinityFilter
 
 NOT_READY = Taint(key=NOT_READY_TAINT, effect="NoSchedule")
@@ -273,7 +272,6 @@ STATIC_FILTERS: tuple[StaticFilter, ...] = (
     TaintTolerationFilter(),
     NodeSelectorFilter(),
     NodeAffinityFilter(),
-    NodeIsolationFilter(),
     VolumeClaimsFilter(),
     VolumeNodeAffinityFilter(),
 )

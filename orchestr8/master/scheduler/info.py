@@ -14,7 +14,6 @@ from typing import Protocol
 import msgspec
 
 from orchestr8.api.cluster.node import Node, Taint
-from orchestr8.api.devices.node_devices import supports_claims as runs_claims
 from orchestr8.api.images.names import normalize
 from orchestr8.api.machinery.conditions import condition_status
 from orchestr8.api.machinery.selectors import Selector
@@ -80,7 +79,6 @@ class NodeRequirements:
     __slots__ = (
         "__weakref__",
         "images",
-        "needs_isolation",
         "node_selector",
         "preferred_terms",
         "required_terms",
@@ -96,9 +94,7 @@ class NodeRequirements:
         tolerations: tuple[Toleration, ...],
         images: tuple[str, ...],
         volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS,
-        needs_isolation: bool = False,
     ) -> None:
-        self.needs_isolation = needs_isolation
         self.node_selector = node_selector
         self.required_terms = required
         self.preferred_terms = preferred
@@ -198,7 +194,6 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
     hostname: str = ""
     disk_bytes: int = 0
     free_volume_bytes: int = 0
-    runs_claims: bool = False
     features: frozenset[str] = frozenset()
     volume_limits: dict[str, int | None] = {}
 
@@ -298,6 +293,5 @@ def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | 
         hostname=labels.get(HOSTNAME_LABEL, node.metadata.name or ""),
         disk_bytes=disk_bytes,
         free_volume_bytes=disk_bytes - promised_bytes,
-        runs_claims=runs_claims(node),
         features=frozenset(node.status.declared_features),
     )

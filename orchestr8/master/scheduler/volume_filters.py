@@ -67,7 +67,7 @@ class VolumeNodeAffinityFilter:
             return (FilterResult("volumes", False, "no DRBD", "node(s) cannot replicate volumes", remedy),)
         if missing:
             summary = "node(s) cannot create disk volumes"
-            remedy = f"{node.name} ran a current worker and had loop devices and the file system's tools"
+            remedy = f"{node.name} had loop devices and the file system's tools"
             return (FilterResult("volumes", False, "no disk volumes", summary, remedy),)
         summary = "node(s) didn't find available persistent volumes to bind"
         return (FilterResult("volumes", False, "none to bind", summary, f"a matching volume existed on {node.name}"),)

@@ -35,7 +35,7 @@ class RaftHistory(msgspec.Struct, frozen=True):
 
 class RegisterParams(msgspec.Struct, frozen=True):
     node: bytes  # JSON of a Node
-    local_ip: str = ""  # the source address as the worker sees it; older workers do not send it
+    local_ip: str = ""  # the source address as the worker sees it
     history: RaftHistory | None = None  # of the masters that the worker follows; others raise Superseded
 
 
@@ -44,7 +44,7 @@ class NodeRegistration(msgspec.Struct, frozen=True):
     service_cidr: str = ""
     heartbeat_seconds: float = limits.HEARTBEAT_SECONDS
     masters: list[str] = []
-    may_pin_sandboxes: bool = False  # no rollback leads to a worker that would remove pods without an infra container
+    may_pin_sandboxes: bool = True  # without it, a 0.3.0 worker gives every pod an infra container
     history: RaftHistory | None = None
 
 
@@ -57,7 +57,7 @@ class HeartbeatParams(msgspec.Struct, frozen=True, omit_defaults=True):
 
 class HeartbeatResult(msgspec.Struct, frozen=True):
     masters: list[str] = []
-    apart: bool = False  # the master accepts heartbeats on a separate connection
+    apart: bool = True  # without it, a 0.3.0 worker sends no heartbeats on a separate connection
     interval_seconds: float = limits.HEARTBEAT_SECONDS  # the longest that the worker may wait between heartbeats
     outlasted_epoch: int = 0  # of a restored copy that has run at the same time as these masters
 
@@ -68,7 +68,7 @@ class LeaveParams(msgspec.Struct, frozen=True):
 
 class AssignmentsParams(msgspec.Struct, frozen=True):
     revision: int = 0
-    reads_packs: bool = False
+    reads_packs: bool = True  # without it, a 0.3.0 master encodes the public objects for each worker
 
 
 class AssignedObject(TypedDict):

@@ -18,7 +18,7 @@ _Counts = Annotated[list[Annotated[int, msgspec.Meta(ge=0)]], msgspec.Meta(min_l
 class SitesParams(msgspec.Struct, frozen=True):
     """A namespace must not see the figures of an earlier one with its name, so ``namespace_uids`` must match.
 
-    Earlier releases keep or request figures without a UID. Those count from the namespace's minute in ``namespaces``.
+    Earlier releases saved figures without a UID. Those count from the namespace's minute in ``namespaces``.
     """
 
     namespaces: dict[str, int]

@@ -212,7 +212,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         return node if isinstance(node, Node) else None
 
     def namespace_uid(self, name: str) -> str:
-        """Return the UID of a namespace that has a pod on this node, or "". Older masters never send it."""
+        """Return the UID of a namespace that has a pod on this node, or ""."""
         namespace = self.objects.get(("Namespace", "", name))
         return "" if namespace is None else namespace.metadata.uid
 

@@ -239,7 +239,6 @@ class NodeComponents:
             node_ips=node_ips,
             allocatable=core.allocatable,
             wait_until_unused=lambda pod: wait_until_unused(assignments, core.connection, pod),
-            may_pin_sandboxes=lambda: core.link.may_pin_sandboxes,
         )
         self.history = UsageHistory(host, clock, assignments)
         self.traffic = TrafficHistory(host, clock, assignments)

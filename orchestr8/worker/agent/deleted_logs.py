@@ -203,7 +203,7 @@ class DeletedLogs:
     async def keep(self, pod: Pod, namespace_uid: str, runs: Sequence[tuple[RuntimeContainer, bool]]) -> None:
         """Save the logs of containers that are about to be removed. Each comes with whether a later run followed it.
 
-        Older masters do not send ``namespace_uid``. Without it reads could not be authorized, so nothing is saved.
+        Without ``namespace_uid``, reads could not be authorized, so nothing is saved.
         """
         if self._is_disk_short() or not (namespace_uid and self._retention().seconds):
             return

@@ -174,7 +174,7 @@ class Outbox:
         try:
             with trio.fail_after(_CALL_SECONDS + self.patience_seconds):
                 await node_rpc.NODE_USAGE.call(master, report)
-        except Orchestr8Error as error:  # older masters lack this call, and a newer report follows soon
+        except Orchestr8Error as error:  # a newer report follows soon
             get_logger().debug("failed to report resource usage", why=error.message)
 
     async def _send_volumes(self, master: RpcCaller) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.images.builds import CONFINED_FEATURE
-from orchestr8.api.images.loaded_image import PRIVATE_FEATURE, PRIVATE_TO
+from orchestr8.api.images.loaded_image import PRIVATE_TO
 from tests.cluster.api import Api, Refused
 from tests.cluster.dashboard.lone_master import lone_master
 
@@ -43,10 +43,8 @@ def test_build_is_refused_until_every_condition_holds(users: tuple[Api, Api]) ->
     assert "cannot create resource" in build(route="/orchestr8/v1/builds/default")
     for name in (f"localhost/default/web:{TAG}", "localhost/shop/web:1", "docker.io/library/nginx:1"):
         assert "must have the form localhost/shop/" in build(name)
-    assert "cannot keep images private" in build()
-    declare(PRIVATE_FEATURE)
     assert "cannot run a build in a user namespace" in build()
-    declare(PRIVATE_FEATURE, CONFINED_FEATURE)
+    declare(CONFINED_FEATURE)
     assert "podUid must name a build pod in namespace shop" in build()
 
 

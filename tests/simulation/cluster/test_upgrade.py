@@ -21,7 +21,6 @@ from orchestr8.applications.clone import isolation_policy
 from orchestr8.errors import BadRequest, Conflict, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
-from orchestr8.master.nodes.registration import may_pin_sandboxes
 from orchestr8.master.state.batches import key_of, put
 from orchestr8.master.status import report
 from orchestr8.master.status.problems.stale import version_skew
@@ -31,7 +30,6 @@ from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
 from tests.simulation.cluster.world import World
-from tests.support.nodes.service import sent_node
 from tests.support.problems.advice import fixes
 from tests.support.problems.operator import Operator
 from tests.support.volumes.objects import volume
@@ -148,9 +146,7 @@ async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_cloc
         assert not (await cluster.ask("POST", "rollback", {"dryRun": True}))["obstacles"]
         last, revision = record.read(store.view())  # as a master of an earlier release would have written it
         older = replace(last, old_can_isolate=False, old_can_pin=False)
-        assert may_pin_sandboxes(store.view(), sent_node("w1"))
         await store.propose(record.write(store.view(), older, revision, "older"))
-        assert not may_pin_sandboxes(store.view(), sent_node("w1"))
         (obstacle,) = (await cluster.ask("POST", "rollback"))["obstacles"]
         assert "cannot close the outgoing traffic of the copies default" in obstacle
         await store.propose(Txn("no copy", (), (Delete(key_of(policy)),)))

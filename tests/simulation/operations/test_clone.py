@@ -10,7 +10,6 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.fields import change
@@ -18,7 +17,7 @@ from orchestr8.api.network.policy import NetworkPolicy
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.api.well_known import ISOLATION_FEATURE, ISOLATION_POLICY
+from orchestr8.api.well_known import ISOLATION_POLICY
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.clones import record, route
 from orchestr8.master.storage.provisioning import volume_binding
@@ -57,9 +56,6 @@ async def production(*controllers):
         world = ClonedApp(nursery)
         world.serve(clones=route.answer)
         await world.request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
-        for node in world.store.view().list(Node):
-            features = (*node.status.declared_features, ISOLATION_FEATURE)
-            world.store.put(change(node, status=change(node.status, declared_features=features)))
         await world.start((volume_binding.NAME, *controllers))
         await world.request("POST", "/api/v1/namespaces/default/secrets", SECRET)
         yield world

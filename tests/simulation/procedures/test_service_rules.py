@@ -13,8 +13,6 @@ from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
 from orchestr8.master.nodes.service_rules import MASTER_RULES
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.workers import RULES_LOADED
-from orchestr8.rpc.service import RpcService
-from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from orchestr8.worker.agent.pods import termination
 from tests.simulation.cluster.checks import live_sandboxes
 from tests.simulation.procedures.harness import simulated_cluster
@@ -83,19 +81,12 @@ async def test_command_returns_after_a_slow_node_routes_to_the_new_pod(tmp_path,
         assert backends(workers[other]) == ready_addresses(cluster) != {pod.status.pod_ip}
 
 
-async def test_silent_and_older_nodes_cost_only_the_silence_timeout(tmp_path, autojump_clock, monkeypatch):
+async def test_silent_node_costs_only_the_silence_timeout(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path) as cluster:
         await cluster.run(deploy(cluster, "v1", "--port 80"))
         assert await seconds_to_confirm(cluster) < 0.3
         worker = cluster.world.workers["w2"]
         worker.starve()
-        assert await seconds_to_confirm(cluster) == pytest.approx(limits.RULES_SILENCE_SECONDS, abs=0.1)
-
-        cluster.world.heal()
-        await worker.kill()
-        monkeypatch.setattr(LoadedRules, "service", property(lambda _: RpcService(), lambda *_: None), raising=False)
-        await worker.start()
-        await trio.sleep(5)
         assert await seconds_to_confirm(cluster) == pytest.approx(limits.RULES_SILENCE_SECONDS, abs=0.1)
 
 

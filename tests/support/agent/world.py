@@ -124,7 +124,6 @@ class Master:
         self.cluster, self.name = cluster, name
         self.connections: list[RpcConnection] = []
         self.out_of_contact = False
-        self.takes_heartbeats_apart = True
         self.heartbeat_seconds, self.heartbeat_delay_seconds = 1.0, 0.0
         self.knows = ["m1:7443", "m2:7443"]
         self.service = RpcService()  # replaced by serve(); tests add their own methods to it
@@ -156,7 +155,7 @@ class Master:
     async def _register(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()
         self.cluster.node = codec.decode("Node", params["node"])
-        return {"pod_cidr": "", "heartbeat_seconds": 1.0, "masters": self.knows, "may_pin_sandboxes": True}
+        return {"pod_cidr": "", "heartbeat_seconds": 1.0, "masters": self.knows}
 
     async def _heartbeat(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()
@@ -166,8 +165,7 @@ class Master:
         self.cluster.wake()
         if self.heartbeat_delay_seconds:
             await trio.sleep(self.heartbeat_delay_seconds)
-        newer = {"apart": True, "interval_seconds": self.heartbeat_seconds}
-        return {"masters": self.knows, **(newer if self.takes_heartbeats_apart else {})}
+        return {"masters": self.knows, "interval_seconds": self.heartbeat_seconds}
 
     async def _status(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()

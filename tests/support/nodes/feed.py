@@ -5,6 +5,12 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from orchestr8.master.nodes.assignments import NodeAssignments
+from orchestr8.master.nodes.public_objects import PublicObjects, with_packs
+from orchestr8.rpc.methods.nodes import AssignmentsMessage
+from orchestr8.rpc.packs import unpack
+from orchestr8.store.view import View
+
 Seen = dict[tuple[str, str, str], dict[str, Any]]
 
 
@@ -20,18 +26,20 @@ class Worker:
     def take(self, message: dict[str, Any]) -> None:
         self.messages.append(message)
         self.revision = message["revision"]
-        if message.get("full") or self._set is not None:
-            before = {} if message.get("full") else (self._set or {})
-            self._set = {**before, **_decoded(message["objects"])}
-            if not message.get("more"):
-                self.objects, self._set = self._set, None
-            return
-        self.objects |= _decoded(message["put"])
-        for kind, namespace, name in message["gone"]:
-            self.objects.pop((kind, namespace, name), None)
+        known = {} if message.get("full") else dict(self.objects if self._set is None else self._set)
+        for part in (*map(unpack, message.get("packs", ())), message):
+            known |= _decoded([*part.get("objects", ()), *part.get("put", ())])
+            for kind, namespace, name in part.get("gone", ()):
+                known.pop((kind, namespace, name), None)
+        self.objects, self._set = (self.objects, known) if message.get("more") else (known, None)
 
     def names(self, kind: str) -> list[str]:
         return sorted(name for object_kind, _, name in self.objects if object_kind == kind)
+
+
+def fresh_state(node: str, view: View) -> list[AssignmentsMessage]:
+    """Return the messages with the node's own and the public objects, without any cached pack."""
+    return with_packs(PublicObjects().full_state(view), NodeAssignments(node).full_state(view), view.revision)
 
 
 def _decoded(objects: list[dict[str, Any]]) -> Seen:

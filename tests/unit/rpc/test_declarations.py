@@ -126,7 +126,7 @@ def test_wire_form_is_that_of_the_last_release(method, part, value, wire):
 
 def test_missing_and_unknown_keys_are_tolerated():
     heartbeat = nodes.NODE_HEARTBEAT.codecs[RECEIVED]
-    assert heartbeat.decode({}) == heartbeat.decode({"newer": 1}) == nodes.HeartbeatResult([], apart=False)
+    assert heartbeat.decode({}) == heartbeat.decode({"newer": 1}) == nodes.HeartbeatResult([])
     assert nodes.NODE_LEAVE.codecs[RECEIVED].decode({"newer": 1}) is None
 
 

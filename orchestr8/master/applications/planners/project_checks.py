@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.pods.confinement import is_safe_sysctl
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
 from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
 from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
-from orchestr8.api.well_known import DOCKER_OPTIONS
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.objects import DATABASE_URL, DeployOptions, Document
@@ -21,12 +19,11 @@ from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, 
 from orchestr8.applications.site_check import check_host_is_free
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose.bind_sources import BindNodes
-from orchestr8.compose.convert import ConvertedProject, ExternalObject
+from orchestr8.compose.convert import ExternalObject
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.live import annotation, claims_apart
 from orchestr8.compose.objects import BIND_SOURCE, PROJECT_LABEL, label_value
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.master.applications.inspection import InspectingNodes
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.site import read_host_report
 from orchestr8.master.operations.requested import OperationFailed
@@ -65,7 +62,7 @@ async def check_conversion(api: RequesterApi, conversion: ProjectConversion, liv
     """Make the checks that need no image."""
     for external in conversion.objects.externals:
         await _check_external(api, external)
-    _check_nodes(api.view, conversion.objects)
+
     pods = (each["spec"]["template"]["spec"] for key, each in live.items() if key[0] in WORKLOAD_KINDS)
     for path in (volume.get("hostPath", {}).get("path") for each in pods for volume in each.get("volumes", ())):
         if path in conversion.template.directories:
@@ -167,17 +164,3 @@ async def _check_external(api: RequesterApi, external: ExternalObject) -> None:
     raise OperationFailed(
         f"{external.key} is external, but the {external.kind} {external.name} {reason}", hint, NotFound.code
     )
-
-
-def _check_nodes(view: View, converted: ConvertedProject) -> None:
-    """Refuse to send Docker options to a node of an earlier release, which would ignore them."""
-    older = ", ".join(InspectingNodes.of(view).older)
-    for owner, workload in converted.bare_workloads.items() if older else ():
-        template = workload["spec"]["template"]
-        sysctls = template["spec"].get("securityContext", {}).get("sysctls", ())
-        if annotation(template, DOCKER_OPTIONS) or not all(is_safe_sysctl(each["name"]) for each in sysctls):
-            raise OperationFailed(
-                f"{owner} uses devices, sysctls, a user name or a shared pod, which the version on {older} does not "
-                "support",
-                "finish the upgrade with `orchestr8 upgrade`",
-            )

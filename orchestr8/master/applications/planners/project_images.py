@@ -82,12 +82,12 @@ class ProjectImages:
             [
                 Inspection(image, "Always", InspectionPlace(node, mode=IF_PRESENT))
                 for image in wanted
-                for node in nodes.capable
+                for node in nodes.ready
             ],
         )
         skipped = {
             node
-            for node in nodes.capable
+            for node in nodes.ready
             if any(
                 Inspection(image, "Always", InspectionPlace(node, mode=IF_PRESENT)) not in results for image in wanted
             )
@@ -104,20 +104,20 @@ class ProjectImages:
         pulled = {each.image for each in results} - errors.keys()
         for image in filter(pulled.__contains__, wanted):
             self._session.run.print(RESULT, f"image {image} pulled")
-        if stale := sorted({*nodes.older, *nodes.down, *skipped}):
-            self._session.warn(f"nodes that are down, full or not upgraded keep their images: {', '.join(stale)}")
+        if stale := sorted({*nodes.down, *skipped}):
+            self._session.warn(f"nodes that are down or full keep their images: {', '.join(stale)}")
         if errors:
             raise OperationFailed(
                 "\n  ".join(f"cannot pull {image}: {why}" for image, why in errors.items()), _PULL_HINT
             )
         if missing := [image for image in wanted if image not in pulled]:
             raise OperationFailed(
-                f"cannot pull {', '.join(missing)}: this needs an upgraded node, and permission to create pods"
+                f"cannot pull {', '.join(missing)}: this needs a ready node, and permission to create pods"
             )
 
     @property
     def can_pull(self) -> bool:
-        return bool(self._nodes.capable)
+        return bool(self._nodes.ready)
 
     async def inspect(self, findings: ImageFindings, recorded: Collection[str], *, may_pull: bool) -> None:
         """Add the services that ``findings`` lacks. Earlier releases have inspected the ``recorded`` ones."""
@@ -183,7 +183,7 @@ class ProjectImages:
         return [Inspection(wanted.image, wanted.policy if may_pull else "Never", each) for each in places]
 
     def _place(self, container: LiveContainer) -> InspectionPlace:
-        return InspectionPlace(container.node) if container.node in self._nodes.capable else InspectionPlace()
+        return InspectionPlace(container.node) if container.node in self._nodes.ready else InspectionPlace()
 
     def _containers(self, name: str) -> list[LiveContainer]:
         return [each for each in self._live if each.service == label_value(name)]

@@ -2,7 +2,7 @@
 
 Names, labels and purposes follow Kubernetes ("Using RBAC Authorization", default roles), except for the roles of
 components that cannot run alongside orchestr8. A default applies even while it is not stored: before the controller
-first runs, while older masters do not know these kinds, and after a user deletes it.
+first runs, and after a user deletes it.
 
 The rules of view, edit, admin and the cluster-wide viewer role are derived from the served kinds, so new kinds are
 included automatically. view cannot read Secrets or role bindings. edit cannot change roles, quotas or objects that only

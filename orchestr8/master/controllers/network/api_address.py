@@ -17,7 +17,6 @@ from orchestr8 import limits
 from orchestr8.api.cluster.api_settings import (
     CLOSING,
     CLOSING_SECONDS,
-    HANDOVER_FEATURE,
     IDLE,
     MOVING,
     ApiStatus,
@@ -64,8 +63,6 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     healthy = announcer_nodes(eligible.values(), now, impatient)
     restarting = {name for name in eligible if detector.heartbeats.expected_until(name) > now.monotonic_seconds}
     candidates = [node for name, node in eligible.items() if name in healthy.nodes and name not in restarting]
-    if before.node in restarting and not any(map(_can_hand_over, candidates)):
-        candidates = []  # an older worker would reset the connections
     proxies = _ready_proxies(view, settings)
     has_only_proxy = before.node in proxies and not any(node.metadata.name in proxies for node in candidates)
     if has_only_proxy and before.node in eligible and not detector.is_silent(before.node, now):
@@ -128,10 +125,9 @@ def _next_status(
     if before.node not in ("", chosen):
         phase = CLOSING if is_silent else MOVING  # a failover must not wait
         previous.insert(0, PreviousAnnouncer(node=before.node, since=to_seconds(now.wall), phase=phase))
-    target = view.get(Node, "", chosen)
     kept: list[PreviousAnnouncer] = []
     generation = before.proxy_generation
-    for each in previous if target is not None and _can_hand_over(target) else ():
+    for each in previous if chosen else ():
         node, seconds = view.get(Node, "", each.node), abs((now.wall - each.since).total_seconds())
         if node is None or each.node == chosen or seconds >= _FORWARD_SECONDS or detector.is_host_lost(each.node, now):
             continue
@@ -156,14 +152,13 @@ def _preferred_nodes(view: View, settings: ClusterSettings, nodes: Collection[No
     def rank(node: Node) -> tuple[bool, ...]:
         name = node.metadata.name
         is_current = name == settings.status.api.node
-        proxy = proxies.get(name) if _can_hand_over(node) else None
+        proxy = proxies.get(name)
         return (
             is_current or name in nearby or not nearby,
             proxy is not None,
             not node.spec.unschedulable,
             proxy is not None and _template_of(proxy) == _template_of(newest),  # any other proxy is replaced soon
             is_current,
-            _can_hand_over(node),
             name in masters,
         )
 
@@ -175,10 +170,6 @@ def _preferred_nodes(view: View, settings: ClusterSettings, nodes: Collection[No
 def _ready_proxies(view: View, settings: ClusterSettings) -> dict[str, Pod]:
     pods = view.matching(Pod, "kube-system", _PROXIES) if settings.spec.ingress.enabled else ()
     return {pod.spec.node_name or "": pod for pod in pods if pod.is_ready and not pod.metadata.deletion_timestamp}
-
-
-def _can_hand_over(node: Node) -> bool:
-    return HANDOVER_FEATURE in node.status.declared_features
 
 
 def _template_of(proxy: Pod | None) -> str:

@@ -1,8 +1,8 @@
 """Note on an object that the user who added a path may also write Ingresses in other namespaces.
 
 The note is an annotation that admission alone writes, so it is stored atomically with the path. Each entry is a digest
-of the path, the object's namespace and the UID of the namespace in which the user had permission. An earlier release
-stores any annotation, but its users cannot compute an entry without that UID, nor copy one from another namespace.
+of the path, the object's namespace and the UID of the namespace in which the user had permission. Earlier releases
+stored any annotation, but their users could not compute an entry without that UID, nor copy one from another namespace.
 """
 
 from __future__ import annotations

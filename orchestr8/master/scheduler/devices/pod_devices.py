@@ -91,9 +91,6 @@ class PodDevices:
             selector = claim.status.allocation.node_selector if claim.status.allocation is not None else None
             if selector is not None and not any(term_matches(term, node) for term in selector.node_selector_terms):
                 return DeviceRefusal("elsewhere", "resourceclaim not available on the node")
-        if not node.runs_claims:
-            summary = "node(s) didn't match Pod's required features"
-            return DeviceRefusal("older worker", summary, f"the worker on {node.name} were upgraded")
 
         def is_busy(published: PublishedDevice) -> bool:
             resource = attribute(published, "resource") if resources_in_use and published.id[0] == DRIVER else None

@@ -2,7 +2,7 @@
 
 Missing blobs are requested from the masters, which relay them from a node that has them. Existing blobs are never
 fetched again, and interrupted transfers resume. An image is removed only when an up-to-date master confirms its
-deletion; older masters, which do not support loaded images, never do.
+deletion.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ class LoadedImages:
         try:
             with trio.fail_after(_CALL_SECONDS):
                 deleted = await IMAGE_RECLAIM.call(self._connection(), ReclaimParams(urgency, budget_bytes))
-        except (Orchestr8Error, trio.TooSlowError) as error:  # released masters lack this call
+        except (Orchestr8Error, trio.TooSlowError) as error:
             get_logger().info("failed to delete an old build", why=str(error) or "timed out")
             return False
         for namespace, rollback in deleted.rollbacks:

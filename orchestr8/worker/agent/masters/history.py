@@ -57,7 +57,7 @@ class FollowedHistory:
                 get_logger().error("failed to save the masters' history", why=error.message)
 
     def follow(self, history: RaftHistory | None) -> None:
-        """Record that a master with a quorum has sent assignments. Older masters state no history."""
+        """Record that a master with a quorum has sent assignments. A 0.3.0 master states no history."""
         self._lost_since = None
         if history is not None and history != self._record.history:
             self.current, self._record = history, _Record(history)

@@ -35,7 +35,6 @@ class MasterLink:
         self.book = MasterAddresses(configured, remembered, random)
         self.connection: RpcConnection | None = None
         self.reconnect_due = trio.Event()
-        self.may_pin_sandboxes = False  # from the last registration
         self.announces_addresses = False  # such a node skips no heartbeats, so that its addresses fail over quickly
         self._clock = clock
         self._answered_at = -float("inf")  # send time of the last heartbeat acknowledged by a master with quorum
@@ -99,7 +98,7 @@ class MasterAddresses:
     def update(self, addresses: Any) -> bool:
         """Adopt the addresses that a master reported, and return whether they changed.
 
-        An invalid or missing list (from an older master) is ignored.
+        An invalid or empty list is ignored.
         """
         reported = read_addresses(addresses)
         if not reported or set(reported) == set(self.reported):

@@ -180,7 +180,6 @@ class Session:
         params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip, self._history.current)
         response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
-        self._link.may_pin_sandboxes = response.may_pin_sandboxes
         self._allowed_seconds = response.heartbeat_seconds
         self._on_registered(response)
         return response.history
@@ -227,8 +226,8 @@ class Session:
     async def _skip_heartbeats(self, response: node_rpc.HeartbeatResult, first_due: float, seconds: float) -> None:
         """Wait for the interval that the last heartbeat announced, and then adopt the one in its response."""
         for period in range(max(1, int(seconds / limits.HEARTBEAT_SECONDS))):
-            if response.apart:  # in every period, or the thread would take the event loop for stalled
-                self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
+            # In every period, or the thread would take the event loop for stalled.
+            self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
             await trio.sleep_until(first_due + period * limits.HEARTBEAT_SECONDS)
             if self._link.announces_addresses:
                 break
@@ -296,7 +295,7 @@ class Session:
             self._context.outbox.resend_all()
 
     async def _receive_assignments(self, connection: RpcConnection, history: node_rpc.RaftHistory | None) -> None:
-        params = node_rpc.AssignmentsParams(self._context.assignments().revision, reads_packs=True)
+        params = node_rpc.AssignmentsParams(self._context.assignments().revision)
         self._link.assignments_are_current(False)
         async with node_rpc.NODE_ASSIGNMENTS.open(connection.stream, params) as stream:
             async for message in stream:

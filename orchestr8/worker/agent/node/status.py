@@ -12,7 +12,6 @@ from types import MappingProxyType
 
 import trio
 
-from orchestr8.api.cluster.api_settings import API_ADDRESS_FEATURE, HANDOVER_FEATURE
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE
 from orchestr8.api.cluster.node import (
@@ -28,20 +27,16 @@ from orchestr8.api.cluster.node import (
     Taint,
 )
 from orchestr8.api.cluster.node_settings import NodeSettings
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.encoding import codec
-from orchestr8.api.images.builds import BUILD_FEATURE, BUILDKIT_FEATURE, CONFINED_FEATURE
-from orchestr8.api.images.loaded_image import BACKUP_FEATURE, PRIVATE_FEATURE
+from orchestr8.api.images.builds import CONFINED_FEATURE
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.csi_volume import CSI_FEATURE
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import (
     ARCHITECTURE_LABEL,
-    DOCKER_FEATURE,
     DRIVER_PROBLEM_CONDITION,
     HOSTNAME_LABEL,
-    ISOLATION_FEATURE,
     OS_LABEL,
 )
 from orchestr8.errors import ConfigError
@@ -63,6 +58,11 @@ STATUS_SECONDS = 10.0
 _PROBLEMS_MAX, _PROBLEM_CHARS = 8, 1_000
 _RETRY_SECONDS = 1.0
 MAX_REPORTED_IMAGES = 50  # the same limit as in Kubernetes; the scheduler needs only the largest
+# Every worker has these features. It declares them only because masters and command lines of 0.3.0 check them.
+_BASIC_FEATURES = (
+    *("DynamicResourceAllocation", "DockerCompatibility", "NodeIsolation", "FloatingAPIAddress", "AddressHandover"),
+    *("ImageBuilds", "BuildKitSyntax", "ImageBackups", "PrivateImages"),
+)
 
 
 class NodeStatusManager:
@@ -176,7 +176,6 @@ class NodeStatusManager:
             plugin_devices=self._plugins.device_counts(),
             driver_problems=(*self._plugins.problems(), *self._devices.problems),
             nfs_problems=context.host.volumes.problems(),
-            volumes_in_use=self._plugins.volumes_in_use(),
             other_conditions=(*updates, *self._disk_conditions()),
             before=self._status,
             now=context.clock.now(),
@@ -220,7 +219,6 @@ def node_status(
     plugin_devices: Mapping[str, tuple[int, int]] = MappingProxyType({}),
     driver_problems: Sequence[str] = (),
     nfs_problems: Mapping[str, str] = MappingProxyType({}),
-    volumes_in_use: tuple[str, ...] = (),
     other_conditions: tuple[ConditionRow, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
@@ -252,22 +250,13 @@ def node_status(
         conditions=tuple(_conditions(pressures, runtime_problem, stopping, rows, before, now.replace(microsecond=0))),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
         declared_features=(
-            CLAIMS_FEATURE,
-            DOCKER_FEATURE,
-            ISOLATION_FEATURE,
-            BUILD_FEATURE,
-            BUILDKIT_FEATURE,
-            BACKUP_FEATURE,
-            PRIVATE_FEATURE,
+            *_BASIC_FEATURES,
             *([CONFINED_FEATURE] if facts.confines_builds else []),
-            API_ADDRESS_FEATURE,
-            HANDOVER_FEATURE,
             *([HAPROXY_FEATURE] if has_haproxy else []),
             *([CSI_FEATURE] if settings.kubelet_dir else []),
             *volume_features,
         ),
         devices=dict(devices),
-        volumes_in_use=volumes_in_use,  # only for released masters, which would otherwise clear the stored list
         newest_images=newest,
         unreachable_nfs_servers=tuple(sorted(nfs_problems)) if problems else None,
         overlay=network.overlay,

@@ -123,6 +123,6 @@ class SpaceReporter:
         with trio.move_on_after(_CALL_SECONDS):
             try:
                 await NODE_SPACE.call(connection, params)
-            except Orchestr8Error as error:  # older masters lack this call
+            except Orchestr8Error as error:
                 get_logger().debug("failed to report free space", why=error.message)
                 await trio.sleep(1)

@@ -84,9 +84,6 @@ class PluginManager:
         if self.running is not None:
             self.running.csi.masters.report_due.set()
 
-    def volumes_in_use(self) -> tuple[str, ...]:
-        return self.running.csi.masters.volumes_in_use() if self.running is not None else ()
-
     def device_counts(self) -> dict[str, tuple[int, int]]:
         """Return the capacity and the allocatable amount of each resource of a device plugin."""
         endpoints = self.running.devices.endpoints.by_resource if self.running is not None else {}

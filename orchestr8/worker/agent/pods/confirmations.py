@@ -1,7 +1,7 @@
 """Delays the stop of a deleted pod until the nodes have updated their rules, and their proxies hold its requests.
 
-This covers every way to delete a pod. The caller bounds the wait. Without a master, or with one of an earlier release,
-only the minimum delay in termination.py applies.
+This covers every way to delete a pod. The caller bounds the wait. Without a master, only the minimum delay in
+termination.py applies.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ async def wait_for_rules(connection: RpcCaller | None, namespace: str) -> None:
     assumed_at = trio.current_time() + limits.RULES_SILENCE_SECONDS
     try:
         await call_master(connection, NODE_AWAIT_RULES, AwaitRulesParams(namespace), limits.RULES_SECONDS_MAX)
-    except Orchestr8Error:  # there is no master, or it is older
+    except Orchestr8Error:  # there is no master
         await trio.sleep_until(assumed_at)
 
 

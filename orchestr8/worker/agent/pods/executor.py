@@ -189,7 +189,7 @@ class PodSteps:
                 user_count=user_count(pod),
                 share_processes=bool(pod.spec.share_process_namespace),
                 sysctls=kernel_parameters(pod),
-                may_pin=self._node.may_pin_sandboxes() and not needs_infra_container(pod),
+                may_pin=not needs_infra_container(pod),
             )
             created = await self._context.runtime.create_sandbox(spec)
         except ConfigMissing as error:
@@ -209,10 +209,7 @@ class PodSteps:
         return lambda now: msgspec.structs.replace(now, sandbox=created, ips=ips, sandbox_since=since)
 
     def _check_runtime(self, pod: Pod) -> None:
-        """Raise ConfigMissing unless the pod may run on the host's default runtime.
-
-        Older masters send no RuntimeClass, but they also reject pods that need another runtime.
-        """
+        """Raise ConfigMissing unless the pod may run on the host's default runtime."""
         name = pod.spec.runtime_class_name or ""
         found = self._context.assignments().objects.get(("RuntimeClass", "", name))
         if isinstance(found, RuntimeClass) and found.handler not in HANDLERS:

@@ -22,7 +22,6 @@ class NodeResources:
 
     ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
     allocatable resources. ``wait_until_unused(pod)`` returns when no node sends requests to a deleted pod.
-    ``may_pin_sandboxes()`` returns whether the masters allow new sandboxes without an infra container.
     """
 
     images: ImageManager
@@ -36,5 +35,4 @@ class NodeResources:
     node_ips: Callable[[], tuple[str, ...]]
     allocatable: Callable[[], Mapping[str, str]]
     wait_until_unused: Callable[[PodName], Awaitable[None]]
-    may_pin_sandboxes: Callable[[], bool]
     steps: StepQueue = field(default_factory=StepQueue)

@@ -136,7 +136,6 @@ class VolumeBackupService:
                     await self._remove_trial()
 
         report = await _with_progress(stream, ResticResponse, work)
-        # This is an error and not a result, so that a master of an earlier release also reports it.
         if report.corrupt and not _is_replaced_by_dump(request, report):
             advice = "" if request.backup.has_changed_database else ". Repair or delete it in the volume"
             if request.has_backup_command and request.backup.has_changed_database:

@@ -36,7 +36,6 @@ from orchestr8.compose.from_docker.traefik import route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
 from orchestr8.master.applications import restore_points
-from orchestr8.master.applications.inspection import InspectingNodes
 from orchestr8.master.applications.planners import conversion, project_checks, project_images
 from orchestr8.master.leader_tasks import JOB_SOURCES
 from orchestr8.master.operations.runner import run_operations
@@ -127,7 +126,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def inspect_without_nodes(session, requests):
         """These clusters have no node that can inspect an image. The simulation and the cluster tests do."""
-        return {} if InspectingNodes.of(session.view).older else dict.fromkeys(requests, ImageReport())
+        return dict.fromkeys(requests, ImageReport())
 
     monkeypatch.setattr(conversion, "run_child", convert_in_process)
     monkeypatch.setattr(project_images, "inspect_images", inspect_without_nodes)
@@ -274,18 +273,6 @@ async def test_force_recreate_replaces_chosen_services_and_those_that_restart_wi
         assert await shop.changes("up --force-recreate job") == ["job.batch/job deleted", "job.batch/job created"]
         assert await shop.changes("up") == []
         assert "require --build" in (await shop("up --local", code=2)).stderr
-
-
-async def test_docker_options_are_not_sent_to_a_node_of_an_earlier_release() -> None:
-    async with running() as shop:
-        node = {"metadata": {"name": "old"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-        await shop.api.request("POST", "/api/v1/nodes", node)
-        for keys in ("user: nobody", "devices: [/dev/fuse]", "sysctls: [net.core.somaxconn=9]"):
-            write({"compose.yaml": one_service(keys)})
-            assert "the version on old does not support" in (await shop("up", code=1)).stderr and not shop.names()
-        write({"compose.yaml": one_service("")})
-        assert "web: cannot find out where the image keeps" in (await shop("up", code=1)).stderr
-        assert "needs an upgraded node" in (await shop("pull", code=1)).stderr and not shop.names()
 
 
 async def test_a_service_never_runs_in_two_pods_at_once() -> None:

@@ -224,12 +224,12 @@ async def test_change_by_another_client_during_the_command_is_kept(
     assert world.container() == (expected, ["COLOR"]) and world.shop.status.available_replicas == 1
 
 
-async def test_change_through_an_earlier_master_during_the_rollout_ends_the_release(world, autojump_clock, monkeypatch):
+async def test_change_that_passes_admission_during_the_rollout_ends_the_release(world, autojump_clock, monkeypatch):
     await world.release("shop:1")
     finished = await world.start_release("shop:bad")
     await world.until(lambda: len(world.revisions()) == 2)
-    with monkeypatch.context() as earlier_master:
-        earlier_master.setattr(running_operations, "check_edit", lambda *arguments: None)
+    with monkeypatch.context() as patched:
+        patched.setattr(running_operations, "check_edit", lambda *arguments: None)
         await world.set_color()
     assert "another client changed" in (await finished())[-1]["error"]["message"]
     assert world.container() == ("shop:bad", ["COLOR"])

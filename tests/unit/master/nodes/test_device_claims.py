@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.devices.pod_claims import claim_names
-from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.device_claims import PodResourceClaimStatus
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.nodes.assignments import NodeAssignments
@@ -21,23 +19,16 @@ def reported(world: World) -> set[str]:
     return {f"{kind} {name}" for kind, _, name in Assignments().accept(message).objects if kind != "Node"}
 
 
-def world_with_a_pod(*features: str) -> World:
+def world_with_a_pod() -> World:
     world = World()
-    world.change(world.put(node("a")), status={"declared_features": features})
+    world.put(node("a"))
     for each in (claim("used"), claim("other"), claiming_pod("p", "used", nodeName="a")):
         world.put(stored(each))
     return world
 
 
 def test_a_node_sees_only_the_claims_of_its_pods() -> None:
-    assert reported(world_with_a_pod(CLAIMS_FEATURE)) == {"Namespace default", "Pod p", "ResourceClaim used"}
-
-
-def test_older_worker_receives_a_pod_with_claims_only_when_it_is_terminating() -> None:
-    world = world_with_a_pod()
-    assert reported(world) == set()
-    world.put(with_metadata(world.get(Pod, "p"), deletion_timestamp=world.now.wall))
-    assert "Pod p" in reported(world)
+    assert reported(world_with_a_pod()) == {"Namespace default", "Pod p", "ResourceClaim used"}
 
 
 def test_status_report_preserves_resource_claim_statuses() -> None:

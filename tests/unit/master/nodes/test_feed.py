@@ -24,7 +24,7 @@ from orchestr8.master.nodes.network_policies import PolicyPeerSets
 from orchestr8.master.nodes.public_objects import PublicObjects
 from orchestr8.worker.agent.assignments import Assignments as AgentAssignments
 from tests.support.nodes.fakes import FakeStore, Masters, key_of, masters
-from tests.support.nodes.feed import Seen, Worker
+from tests.support.nodes.feed import Seen, Worker, fresh_state
 from tests.support.nodes.service import register, status
 
 
@@ -332,7 +332,7 @@ def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) ->
             for message in assigned.changes(store.view(), dirty):
                 worker.take(message)
     fresh = Worker()
-    for message in NodeAssignments("w1").full_state(store.view()):
+    for message in fresh_state("w1", store.view()):
         fresh.take(message)
     assert _without_revision(worker.objects) == _without_revision(fresh.objects)
 

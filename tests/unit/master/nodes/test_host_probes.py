@@ -18,7 +18,7 @@ from tests.support.network.sites import site_node
 from tests.support.nodes.fakes import Masters, masters
 from tests.support.rpc.services import untyped_service
 
-OLDER = None  # an older worker that does not implement host.ping
+FAILS = None  # a worker that responds with an error
 
 
 @asynccontextmanager
@@ -48,7 +48,7 @@ async def opinion_of(
     async with trio.open_nursery() as nursery:
         leader = made.nodes["m1"]
         for name, answers in others.items():
-            nursery.start_soon(_live, made, name, RpcService() if answers is OLDER else sees(answers))
+            nursery.start_soon(_live, made, name, RpcService() if answers is FAILS else sees(answers))
         await trio.sleep(3)
         opinion = HostProber(made.store, leader.heartbeats, leader.workers, ping, random.Random(1))
         nursery.start_soon(opinion.run)
@@ -68,8 +68,8 @@ async def _live(made: Masters, name: str, service: RpcService) -> None:
     [
         (False, {"w2": False, "w3": False}, True),
         (False, {"w2": True, "w3": False}, False),
-        (False, {"w2": OLDER, "w3": OLDER}, True),
-        (True, {"w2": OLDER, "w3": False}, False),
+        (False, {"w2": FAILS, "w3": FAILS}, True),
+        (True, {"w2": FAILS, "w3": False}, False),
         (False, {}, True),
     ],
 )

@@ -19,7 +19,6 @@ from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import BadRequest
 from orchestr8.master.nodes import assignments, public_objects
-from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.master.nodes.heartbeats import Heartbeats, heartbeat_interval
 from orchestr8.master.status.problems.address_ranges import pod_range_problems
 from orchestr8.problems import FAILURE, WARNING
@@ -28,6 +27,7 @@ from orchestr8.rpc.packs import unpack
 from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from tests.support.nodes.fakes import FakeStore, key_of, masters
+from tests.support.nodes.feed import fresh_state
 
 
 def meta(name, value="", namespace="default"):
@@ -57,13 +57,13 @@ def settings(secret):
 class Worker:
     """Applies its messages with the agent's own code. ``states`` holds every set that took effect."""
 
-    def __init__(self, name, *, reads_packs=True):
-        self.name, self.reads_packs = name, reads_packs
+    def __init__(self, name):
+        self.name = name
         self.messages, self.states, self.seen = [], [], Assignments()
         self.paused_until = 0.0
 
     async def run(self, made):
-        rules, params = LoadedRules(), AssignmentsParams(reads_packs=self.reads_packs)
+        rules, params = LoadedRules(), AssignmentsParams()
         async with (
             made.worker(self.name, "m1", rules.service) as connection,
             NODE_ASSIGNMENTS.open(connection.stream, params) as stream,
@@ -91,13 +91,13 @@ async def connected(count):
 
 def expected_objects(store, name):
     seen = Assignments()
-    for message in NodeAssignments(name).full_state(store.view()):
+    for message in fresh_state(name, store.view()):
         seen = seen.accept(message)
     return seen.objects
 
 
 @pytest.mark.parametrize(("seed", "count"), [(1, 2), (2, 2), (3, 30), (4, 30)])
-async def test_packs_add_up_to_the_state_without_packs(autojump_clock, seed, count, monkeypatch):
+async def test_packs_add_up_to_the_full_state(autojump_clock, seed, count, monkeypatch):
     monkeypatch.setattr(assignments, "_PART_BYTES", 2_000)
     monkeypatch.setattr(public_objects, "_MESSAGE_COST", (400, 2))
     rng = random.Random(seed)
@@ -112,7 +112,7 @@ async def test_packs_add_up_to_the_state_without_packs(autojump_clock, seed, cou
             else:
                 made.store.put(changed)
             if step % 20 == 0:
-                workers.append(Worker(host, reads_packs=step != 40))
+                workers.append(Worker(host))
                 nursery.start_soon(workers[-1].run, made)
             await trio.sleep(rng.choice([0, 0, 0.001, 0.03]))
         await trio.sleep(5)
@@ -199,7 +199,7 @@ def test_skipped_heartbeats_count_as_received_on_every_master():
         assert second.last_seen("w1") == 109
 
 
-def test_older_master_sees_a_skipping_node_as_alive():
+def test_reported_age_excludes_the_heartbeats_that_a_node_may_skip():
     heartbeats = Heartbeats("m1", ("m1", "m2"), 0)
     heartbeats.connected("w1", 100)
     heartbeats.record_heartbeat("w1", 100, next_seconds=10)

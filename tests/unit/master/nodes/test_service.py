@@ -46,15 +46,6 @@ def get(made: Masters, cls: type, name: str, namespace: str = "default") -> Any:
     return made.store.view().get(cls, namespace, name)
 
 
-async def test_first_session_of_a_new_version_keeps_infra_containers(autojump_clock: trio.abc.Clock) -> None:
-    async with masters("m1") as made, made.worker("w1", "m1") as worker:
-        for version, may_pin in (("v1", True), ("v2", False), ("v2", True)):
-            sent = sent_node("w1")
-            changed = msgspec.structs.replace(sent.status, node_info=NodeSystemInfo(kubelet_version=version))
-            answer = await register(worker, msgspec.structs.replace(sent, status=changed))
-            assert answer["may_pin_sandboxes"] is may_pin
-
-
 async def test_registration_creates_the_node(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         answer = await register(worker)

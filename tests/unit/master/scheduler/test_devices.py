@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 import trio
 
-from orchestr8.api.cluster.node import Node
 from orchestr8.api.devices.claims import ResourceClaim, ResourceClaimStatus
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE, class_name
+from orchestr8.api.devices.node_devices import class_name
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.errors import Conflict, OutcomeUnknown
@@ -27,11 +26,11 @@ from tests.support.seeds import seeds
 GPU, OTHER = "example.com/gpu", "other.example.com"
 
 
-def with_gpus(name: str, count: int, *, features: tuple[str, ...] = (CLAIMS_FEATURE,)) -> list[Any]:
+def with_gpus(name: str, count: int) -> list[Any]:
     """Return a node with its slices and their class, as the masters publish them."""
     plain, world = node(name, extended={GPU: str(count)}), World()
     devices = {GPU: tuple(map(str, range(count)))}
-    world.put(change(plain, status=change(plain.status, declared_features=features, devices=devices)))
+    world.put(change(plain, status=change(plain.status, devices=devices)))
     for key in list(resource_slices.all_keys(world.view)):
         world.step(resource_slices.decide, key)
     return [each.obj for kind in ("Node", *resource_slices.WATCHED_KINDS[1:]) for each in world.view.stored_list(kind)]
@@ -158,15 +157,6 @@ async def test_random_churn_never_overallocates_devices(seed: int, autojump_cloc
             assert len(set(given(store))) == len(given(store)) and used["a"] <= 3 and used["b"] <= 2
             most = max(most, used.total())
         assert most >= 4
-
-
-async def test_an_older_worker_gets_no_pod_with_claims_until_it_is_upgraded(autojump_clock: trio.abc.Clock) -> None:
-    async with scheduler(*with_gpus("a", 1, features=()), *by_claim("p")) as store:
-        await trio.sleep(1)
-        assert scheduled(store, "p").message.endswith("1 node(s) didn't match Pod's required features.")
-        store.put(*(each for each in with_gpus("a", 1) if isinstance(each, Node)))
-        await trio.sleep(1)
-        assert nodes_of(store) == {"p": "a"}
 
 
 async def test_pod_reports_the_missing_object_and_is_scheduled_once_it_exists(autojump_clock: trio.abc.Clock) -> None:

@@ -103,8 +103,7 @@ class KubeletServer:
                 renew_at = await self._certify()
             except Orchestr8Error as error:
                 get_logger().info("failed to obtain a certificate for the kubelet API", why=error.message)
-                # An older master lacks this method. Upgrading it starts a new session, which triggers a retry.
-                renew_at = _NEVER if isinstance(error, Forbidden) else self._clock.now()
+                renew_at = self._clock.now()
 
     async def _certify(self) -> dt.datetime:
         """Obtain a certificate and the client CAs, and return when to renew them."""

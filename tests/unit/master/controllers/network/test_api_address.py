@@ -7,7 +7,7 @@ from datetime import timedelta
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api.cluster.api_settings import API_ADDRESS_FEATURE, HANDOVER_FEATURE, ApiSettings, ApiStatus
+from orchestr8.api.cluster.api_settings import ApiSettings, ApiStatus
 from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE, TEMPLATE_ANNOTATION, IngressSettings
 from orchestr8.api.cluster.node import Node, NodeAddress
 from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings
@@ -40,10 +40,7 @@ class Floating(World):
         super().__init__()
         self.silent: tuple[str, ...] = ()
         for name, ip in NODES.items():
-            status = {
-                "addresses": (NodeAddress(type="InternalIP", address=ip),),
-                "declared_features": (API_ADDRESS_FEATURE,),
-            }
+            status = {"addresses": (NodeAddress(type="InternalIP", address=ip),)}
             self.change(self.put(node(name)), status=status, metadata={"labels": {"name": name}})
         masters = tuple(Endpoint(addresses=(ip,)) for name, ip in NODES.items() if "master" in name)
         self.put(EndpointSlice(metadata=ObjectMeta(name="kubernetes", namespace="default"), endpoints=masters))
@@ -81,12 +78,6 @@ def test_address_stays_while_all_nodes_reconnect_and_is_checked_again_soon():
     assert world.plan.wake_at <= world.now.wall + timedelta(seconds=0.2)
 
 
-def test_older_worker_is_never_chosen():
-    world = Floating()
-    world.change(world.get(Node, "master", ""), status={"declared_features": ()})
-    assert world.announcer() == "worker"
-
-
 def test_node_selector_moves_the_address_or_withdraws_it():
     world = Floating()
     for name, expected in (("master", "master"), ("worker", "worker"), ("typo", "")):
@@ -103,15 +94,14 @@ def test_removing_the_address_clears_the_status_and_stops_the_timer():
 
 
 class Serving(Floating):
-    """Two current workers with ready proxies on the address's subnet, and one on another subnet."""
+    """Two workers with ready proxies on the address's subnet, and one on another subnet."""
 
     def __init__(self) -> None:
         super().__init__()
         self.restarting: tuple[str, ...] = ()
         self.change(DEFAULTS, spec={"ingress": IngressSettings(enabled=True)})
         for name in NODES:
-            features = (API_ADDRESS_FEATURE, HANDOVER_FEATURE, HAPROXY_FEATURE)
-            self.change(self.node(name), status={"declared_features": features})
+            self.change(self.node(name), status={"declared_features": (HAPROXY_FEATURE,)})
             self.set_ready(self.put(pods.haproxy_pod(PROXIES, name)))
         assert self.announcer() == "master"
 
@@ -189,14 +179,10 @@ def test_address_leaves_a_proxy_that_is_not_ready():
     assert world.announcer() == "worker"
 
 
-def test_restarting_worker_hands_over_but_not_to_an_older_one():
+def test_restarting_worker_hands_over():
     world = Serving()
     world.restarting = ("master",)
     assert world.phases() == {"master": "Moving"}
-    world.restarting = ("worker",)
-    for name in ("master", "distant-master"):
-        world.change(world.node(name), status={"declared_features": (API_ADDRESS_FEATURE,)})
-    assert world.announcer("worker") == "worker"
 
 
 def test_failover_does_not_wait_for_the_silent_node():
@@ -278,7 +264,7 @@ def status_without_heartbeats(world: Serving, answered_seconds_ago: float) -> Ap
 def test_sites_use_the_floating_address_only_if_it_leads_to_a_proxy():
     world = Serving()
     assert site_addresses(world.view) == (ADDRESS,)
-    world.change(world.node("master"), status={"declared_features": (API_ADDRESS_FEATURE, HAPROXY_FEATURE)})
+    world.change(world.node("master"), status={"declared_features": ()})
     assert site_addresses(world.view) == tuple(NODES.values())
 
 

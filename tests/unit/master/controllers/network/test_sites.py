@@ -21,7 +21,6 @@ from tests.support.network.sites import HOME_A, HOME_B, RENTED, site_node, statu
         ("192.168.1.10", "::ffff:192.168.1.10", NO_NAT),
         ("192.168.1.10", "127.0.0.1", NO_NAT),
         ("10.1.1.1", "198.51.100.1", NO_NAT),  # the node's own address is on another link
-        ("", "198.51.100.1", ""),
     ],
 )
 def test_nat_is_detected_from_both_ends_of_the_connection(local, source, expected):
@@ -72,7 +71,6 @@ def test_a_floating_address_stays_in_one_site():
         ([RENTED, HOME_A, HOME_B], "auto", []),
         ([HOME_A, HOME_B], "auto", ["NoRelay"]),
         ([RENTED, HOME_A], "vxlan", ["NatNeedsWireGuard"]),
-        ([RENTED, HOME_A, site_node("old", "192.168.1.11", "")], "auto", ["SitesUnsupported"]),
         ([RENTED, site_node("a", "10.0.0.1", "198.51.100.1", silent=("rented",))], "auto", ["PublicNodeUnreachable"]),
         ([RENTED, site_node("a", "10.0.0.1", "198.51.100.1", silent=("rented",), ready=False)], "auto", []),
     ],

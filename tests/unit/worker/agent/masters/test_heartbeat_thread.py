@@ -89,15 +89,7 @@ def test_thread_stops_heartbeats_when_the_loop_stays_stuck(master: Master) -> No
         assert master.left.get(timeout=10) == "w1"
 
 
-async def test_thread_is_used_only_if_the_master_supports_separate_heartbeats(autojump_clock: MockClock) -> None:
-    """An older master would mistake the thread's connection for the worker's session."""
+async def test_thread_is_given_the_master_and_the_boot_id(autojump_clock: MockClock) -> None:
     async with world(masters=("m1",)) as w:
-        master = w.masters["m1"]
         await w.cluster.until(lambda: w.last_beat is not None)
         assert w.last_beat is not None and (w.last_beat.master, w.last_beat.boot_id) == ("m1:7443", w.host.boot_id)
-        await w.stop_master("m1")
-        master.takes_heartbeats_apart = False
-        await w.start_master("m1")
-        beaten = len(w.cluster.heartbeats)
-        await w.cluster.until(lambda: len(w.cluster.heartbeats) > beaten + 1)
-        assert w.last_beat is None

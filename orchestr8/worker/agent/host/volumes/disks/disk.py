@@ -142,7 +142,7 @@ class VolumeDisk:
         if self.fs_type == BTRFS and not self.files.parent.exists():
             run_program("btrfs", "subvolume", "create", self.files.parent)
         if self.fs_type == BTRFS and not self.files.exists():
-            # New files inherit the attribute. Unlike a mount option, it also holds on a node of an earlier release.
+            # New files inherit the attribute.
             btrfs.set_nocow(self.files.parent)
         self.files.mkdir(parents=True, exist_ok=True)
         self.files.chmod(0o777)
