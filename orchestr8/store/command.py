@@ -5,8 +5,8 @@ leader and assigns it a number. The state machine rejects transactions with an o
 leader is harmless. A restore sends a whole state through the log: each StageChunk adds to a staging area, and one
 SwapState installs it.
 
-A log entry is a batch: a msgpack array of commands, each tagged with its type. StageChunk, SwapState and RaiseLevel are
-used only if every master supports them, because an older version could not decode an entry that contains one.
+A log entry is a batch: a msgpack array of commands, each tagged with its type. A new type needs a feature level,
+because a master cannot decode an entry that contains a type which it does not know.
 """
 
 from __future__ import annotations

@@ -64,7 +64,6 @@ def already_exists(name: str) -> AlreadyExists:
 async def perform_clone(run: OperationRun) -> None:
     session = CloneSession(run)
     check_may_clone(session.view, run.requester, session.source, session.copy)
-
     if run.is_committed:
         await _wait_for_quiet(session)
     if session.parameters.from_backup and not run.is_committed:
@@ -179,8 +178,7 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
     deps, parameters, operation = session.deps, session.parameters, session.run.operation
     source = session.view.get(Namespace, "", session.source)
     if not session.run.state(_State).has_data:
-        document = clone.copy_namespace(options, source.metadata.labels if source is not None else {})
-        await session.create(document)
+        await session.create(clone.copy_namespace(options, source.metadata.labels if source is not None else {}))
         await deps.store.read_barrier()
     if (namespace := _own_namespace(session)) is None:
         raise Conflict(f"namespace {session.copy} was created or deleted by someone else meanwhile")

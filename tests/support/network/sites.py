@@ -19,7 +19,7 @@ def site_node(
     ready: bool = True,
     silent: tuple[str, ...] = (),
 ) -> Node:
-    """Return a node with WireGuard. An empty ``nat`` stands for an older worker."""
+    """Return a node with WireGuard. An empty ``nat`` stands for a node whose worker has never registered."""
     addresses = {"InternalIP": ip, "ExternalIP": public}
     return Node(
         metadata=ObjectMeta(

@@ -40,7 +40,7 @@ def test_a_vpn_and_its_client_share_a_pod() -> None:
         "tunnel": {"devices": {"/dev/net/tun": "rwm"}, "restartPolicy": "OnFailure"},
         "fetcher": {"user": "nobody", "after": {"tunnel": "started"}, "restartPolicy": "OnFailure"},
     }
-    assert spec["containers"][1]["securityContext"]["runAsNonRoot"], "an older node must not run it as root"
+    assert spec["containers"][1]["securityContext"]["runAsNonRoot"], "it must never run as root"
 
 
 def test_a_pod_waits_for_the_dependencies_of_all_its_services_unless_they_wait_for_it(directory) -> None:

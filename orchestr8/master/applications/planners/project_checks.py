@@ -62,7 +62,6 @@ async def check_conversion(api: RequesterApi, conversion: ProjectConversion, liv
     """Make the checks that need no image."""
     for external in conversion.objects.externals:
         await _check_external(api, external)
-
     pods = (each["spec"]["template"]["spec"] for key, each in live.items() if key[0] in WORKLOAD_KINDS)
     for path in (volume.get("hostPath", {}).get("path") for each in pods for volume in each.get("volumes", ())):
         if path in conversion.template.directories:

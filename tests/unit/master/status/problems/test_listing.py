@@ -180,12 +180,12 @@ def test_silent_node_problem_counts_its_pods() -> None:
 
 def test_node_report_and_doctor_finding_merge_into_one_problem() -> None:
     measured = no_forwarding("w1")
-    message = f"ufw: an older node's words\n{as_message(measured.cause, measured.remedy)}"
+    message = f"ufw: no remedy\n{as_message(measured.cause, measured.remedy)}"
     reported = node(condition("Ready", "True"), condition("HostFitsPods", "False", message=message))
-    older, same = state_problems(holding(reported), NOW)
+    plain, same = state_problems(holding(reported), NOW)
     assert same.text() == measured.text()
-    assert older.text() == "node w1: ufw: an older node's words. Next: orchestr8 describe node w1"
-    assert merged([measured], [older, same]) == [measured, older]
+    assert plain.text() == "node w1: ufw: no remedy. Next: orchestr8 describe node w1"
+    assert merged([measured], [plain, same]) == [measured, plain]
 
 
 def test_metrics_count_all_problems_and_label_a_limited_number() -> None:

@@ -194,7 +194,7 @@ async def test_image_is_removed_only_after_a_master_confirms(autojump_clock: Moc
         await w.start_agent()
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         w.runtime.images.add(NAME)
-        w.cluster.remove(loaded())  # an older master that does not send the object looks the same
+        w.cluster.remove(loaded())  # a master that is behind and lacks the object looks the same
         beats = len(w.cluster.heartbeats)
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 20)
         assert NAME in w.runtime.images.here and w.host.blobs.wholes
