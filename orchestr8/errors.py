@@ -55,12 +55,6 @@ class OlderMasters(Unavailable):
     code = "OlderMasters"
 
 
-class OlderWorker(Unavailable):
-    """A worker, or the master that it is connected to, runs a version that does not support a stream."""
-
-    code = "OlderWorker"
-
-
 class NotLeader(Unavailable):
     """This master is not the leader. ``leader`` names the leader, if known. This error never leaves raft/."""
 

@@ -13,7 +13,7 @@ from orchestr8.api.images.loaded_image import ImageBlob
 BUILD_FEATURE = "ImageBuilds"  # declared by a node that can build images
 BUILDKIT_FEATURE = "BuildKitSyntax"  # declared by a node that takes build secrets and rewrites Dockerfiles
 CONFINED_FEATURE = "ConfinedBuilds"  # declared by a node that can run a builder in a user namespace
-CONFINED_NEEDS = "a current worker outside LXC, Linux 5.19, and Podman storage on ext4, XFS or Btrfs"
+CONFINED_NEEDS = "a worker outside LXC, Linux 5.19, and Podman storage on ext4, XFS or Btrfs"
 BUILD_LABEL = "orchestr8.io/build"  # on a build pod, and on a LoadedImage that is deleted once nothing uses it
 BUILT_PREFIX = "build-"  # of the name of such a LoadedImage
 DETAILS = "orchestr8.io/build-details"  # on such a LoadedImage: its ImageDetails as JSON
@@ -90,7 +90,7 @@ class BuildResult(msgspec.Struct, frozen=True, kw_only=True):
 class BuildEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One message from a build. The last has a result or an error, and an empty message is a heartbeat.
 
-    A node confirms that it has received secrets in its first message, because a released master drops them.
+    A node sets ``has_secrets`` in its first message, because version 0.3.0 cancels a build with secrets otherwise.
     """
 
     output: str = ""
@@ -98,7 +98,7 @@ class BuildEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     result: BuildResult | None = None
     has_secrets: bool = False
     image: str = ""  # with the result, if the master has created the LoadedImage
-    waits_for: str | None = None  # "" ends the wait; ``output`` repeats the text, because a released master drops it
+    waits_for: str | None = None  # "" ends the wait; ``output`` repeats the text for the build's log
 
 
 class HealthConfig(msgspec.Struct, frozen=True, rename="pascal"):
