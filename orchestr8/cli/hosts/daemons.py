@@ -100,7 +100,9 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
             raise ConfigError(f"a master is already running in {base / 'master'}; to see its cluster: orchestr8 status")
         prepare_for_up(host, data_dir)
         load = functools.partial(
-            config.load_master, options["config"], flags=_flags("master", options, name=host, data_dir=base / "master")
+            config.load_master,
+            options["config"],
+            flags=_flags("master", options, name=host, data_dir=base / "master"),
         )
         master = load()
         worker = config.load_worker(

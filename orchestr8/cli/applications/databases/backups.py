@@ -72,7 +72,8 @@ def restore(
     """
     if source == "" or (at is not None and source):
         raise click.UsageError("specify either --at TIME or --from ID")
-    body, database = {"source": source or "latest"}, find_database(cluster, name)
+    body = {"source": source or "latest"}
+    database = find_database(cluster, name)
     path = claim_path(cluster, database.claim, "restore")
     if at is not None:
         body["at"] = parse_time(at, cluster.clock.now()).isoformat()

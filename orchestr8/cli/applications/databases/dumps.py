@@ -46,7 +46,9 @@ class DumpTransfer:
         if database.engine_name == "valkey":
             hint = f"to save its files: orchestr8 volume backup {database.claim} -n {cluster.namespace} -o data.tar"
             raise Failure("only PostgreSQL and MariaDB have dumps", hint, 2)
-        self._cluster, self._name, self._is_postgres = cluster, database.name, database.engine_name == POSTGRES
+        self._cluster = cluster
+        self._name = database.name
+        self._is_postgres = database.engine_name == POSTGRES
         self._path = cluster.path(ResourceRef(cluster.find("pods"), pod), "exec")
 
     def export_dump(self, path: Path | None) -> None:
@@ -59,7 +61,9 @@ class DumpTransfer:
 
     def import_dump(self, path: Path, *, replace: bool, yes: bool) -> None:
         script = dump_scripts.IMPORT_POSTGRES if self._is_postgres else dump_scripts.IMPORT_MARIADB
-        extensions, undo, where = set[str](), "", f"{self._name} -n {self._cluster.namespace}"
+        extensions = set[str]()
+        undo = ""
+        where = f"{self._name} -n {self._cluster.namespace}"
         try:
             deque(self._translate(path, extensions, "--schema-only"), maxlen=0)  # checks the file
             if replace and not yes:
@@ -113,7 +117,8 @@ class DumpTransfer:
             if not channels.open:
                 raise Unavailable("the connection to the database was lost, so the outcome is unknown")
 
-        received, chunks = {each: bytearray() for each in (STDOUT, STDERR, STATUS)}, _join_chunks(source)
+        received = {each: bytearray() for each in (STDOUT, STDERR, STATUS)}
+        chunks = _join_chunks(source)
         path = exec_path(self._path, ["sh", "-ec", script, "sh", *arguments], CONTAINER, with_stdin=True)
         with Channels(self._cluster.api, path) as channels:
             while not received[STATUS]:
