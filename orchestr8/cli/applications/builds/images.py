@@ -221,9 +221,7 @@ class ImageBuild:
 
     def _choose_node(self) -> Object:
         previous = self._earlier[0]["spec"].get("source", "") if self._earlier else ""
-        rewrite = self._dockerfile.required_rewrite()
-        needs = "use build secrets" if self._request.secrets else rewrite and f"build {rewrite}"
-        node = choose_node(self._nodes, self._architecture, previous, needs, is_untrusted=self.paths.is_namespaced)
+        node = choose_node(self._nodes, self._architecture, previous, is_untrusted=self.paths.is_namespaced)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return node
 
