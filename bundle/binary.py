@@ -19,9 +19,7 @@ from bundle.bundled import Bundle, Component
 from orchestr8.release import file, tree
 from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.keys import SigningKey
-from orchestr8.release.manifest import own_architecture
-
-UPGRADES_FROM = "0.1.0"  # the oldest version whose state and wire protocol this version supports
+from orchestr8.release.manifest import UPGRADES_FROM, own_architecture
 
 _VERSION_FILE = "orchestr8/version.py"
 _PYTHON = "bin/python3"  # the value of sys.executable

@@ -1,5 +1,5 @@
 """The version of this build. The build replaces this file (hatch_build.py)."""
 
-VERSION = "0.3.0+source"
+VERSION = "0.4.0+source"
 COMMIT = ""
 DATE = ""

@@ -39,6 +39,7 @@ from orchestr8.raft.membership.handshake import Hello, check_feature_level, chec
 from orchestr8.raft.membership.members import Members, members_to_contact
 from orchestr8.raft.membership.succession import Succession
 from orchestr8.raft.peer_sender import PeerInbox, PeerSender
+from orchestr8.release.manifest import check_supported
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import Empty, Params, Response, RpcCall, TypedStream
 from orchestr8.rpc.network import Network
@@ -220,6 +221,7 @@ class PeerTransport:
         membership = self._membership
         known = (membership.members, membership.members_index)
         check_membership(self._me, *known, name, hello, membership.committed_members, leads=membership.leads)
+        check_supported(name, hello.version or "0.1.0")  # the only release that states none
         check_feature_level(self._me, membership.level, name, hello.level)
         if hello.members.is_member(self._me, membership.id):  # otherwise the report is about a former incarnation
             self.on_log_end_reported(name, hello.yours)

@@ -8,11 +8,13 @@ from typing import Annotated
 
 import msgspec
 
-from orchestr8.errors import Invalid
+from orchestr8.errors import Forbidden, Invalid
 
 MAX_ARCHIVE_BYTES = 256 * 1024 * 1024  # about five times the current size; the file is held in memory during unpacking
 MAX_TREE_BYTES = 1024 * 1024 * 1024
 MAX_STUB_BYTES = 64 * 1024
+
+UPGRADES_FROM = "0.3.0"  # the oldest version that this one runs beside. The data of every release still opens.
 
 # Strict, because a version is used as a directory name and in shell scripts.
 VERSION_PATTERN = r"\A[0-9]{1,20}(\.[0-9]{1,20}){1,3}(\+[0-9A-Za-z.]{1,64})?\Z"
@@ -49,6 +51,20 @@ def build_time(version: str) -> str:
     """Return the time in the version of an untagged build as YYYYMMDDHHMMSS, or "" for a tagged release."""
     time = re.search(r"\+([0-9]{14})\.", version)
     return time[1] if time else ""
+
+
+def is_older(version: str, number: str) -> bool:
+    """Return whether ``version`` is known to precede every build with this ``number``."""
+    return () < version_order(version) < version_order(number)
+
+
+def check_supported(host: str, version: str) -> None:
+    """Raise Forbidden if a master or worker is too old to run beside this version."""
+    if is_older(version, UPGRADES_FROM):
+        raise Forbidden(
+            f"{host} runs {version.removeprefix('v')}, but this master accepts only {UPGRADES_FROM} or later: upgrade "
+            f"every host to {UPGRADES_FROM} first, or run `orchestr8 install` on {host} with the masters' binary"
+        )
 
 
 def is_newer(version: str, other: str) -> bool:

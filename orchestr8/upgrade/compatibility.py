@@ -15,6 +15,6 @@ def path_obstacle(running: str, manifest: ReleaseManifest) -> str:
     if version_order(running) < version_order(manifest.upgrades_from):
         return (
             f"{running} is too old for {manifest.version}, which requires {manifest.upgrades_from} or later: upgrade "
-            "to an intermediate version first"
+            f"to {manifest.upgrades_from} first"
         )
     return ""

@@ -17,7 +17,7 @@ from orchestr8.master.ingress.proxy.pods import SUPERVISOR
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry, compressed, pack_part
 from orchestr8.release.keys import SigningKey
-from orchestr8.release.manifest import own_architecture, version_order
+from orchestr8.release.manifest import UPGRADES_FROM, own_architecture, version_order
 from orchestr8.util.trees import remove_tree
 from tests.cluster.faults import previous
 from tests.support.download_cache import CACHE
@@ -79,7 +79,7 @@ def variant(
         failing = b"\n".join([first, _FAIL.format(hosts=hosts, failure=FAILURE).encode(), rest])
         naming[tree.COMMAND] = naming[tree.COMMAND]._replace(content=failing)
     path = _new_directory() / "orchestr8"
-    oldest = upgrades_from or binary.UPGRADES_FROM
+    oldest = upgrades_from or UPGRADES_FROM
     binary.write(path, parts, naming, signer, version=version, commit=stamp.commit, upgrades_from=oldest)
     return path
 

@@ -15,8 +15,7 @@ from hatchling.plugin.manager import PluginManager
 from packaging.version import Version
 
 import hatch_build
-from bundle.binary import UPGRADES_FROM
-from orchestr8.release.manifest import VERSION_PATTERN, is_newer
+from orchestr8.release.manifest import UPGRADES_FROM, VERSION_PATTERN, is_newer
 from orchestr8.version import VERSION
 from tests.cluster.faults import previous
 from tests.fakes.releases import TRUSTED, small_release
@@ -117,8 +116,10 @@ def test_package_metadata_has_only_the_address_that_the_build_was_given(url: str
 
 
 def test_changelog_and_security_policy_name_this_version() -> None:
-    assert re.findall(r"^## (\d.+)", (hatch_build.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == NUMBER
-    assert f"| {NUMBER} | yes |" in (hatch_build.ROOT / "SECURITY.md").read_text()
+    headings = re.findall(r"^## (\d.+)", (hatch_build.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert headings[0].removesuffix(" (unreleased)") == NUMBER and headings[1] == UPGRADES_FROM
+    released = next(each for each in headings if "unreleased" not in each)
+    assert f"| {released} | yes |" in (hatch_build.ROOT / "SECURITY.md").read_text()
 
 
 @pytest.mark.parametrize("release", previous.BINARY_RELEASES.values(), ids=list(previous.BINARY_RELEASES))

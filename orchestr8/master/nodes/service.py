@@ -17,6 +17,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node, NodeStatus
+from orchestr8.api.cluster.upgrade_gate import node_versions
 from orchestr8.api.core.events import EventReport, PurgedData
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
@@ -34,6 +35,7 @@ from orchestr8.master.nodes.usage import UsageCache, newest_usage
 from orchestr8.master.state.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
 from orchestr8.master.state.events import event_write
 from orchestr8.master.state.protocols import AdmitWrites, NodeStore, admit_all
+from orchestr8.release.manifest import check_supported
 from orchestr8.rpc.methods import ReplyStream, RpcCall
 from orchestr8.rpc.methods import csi as csi_rpc
 from orchestr8.rpc.methods import nodes as node_rpc
@@ -143,6 +145,7 @@ class NodeService:
         sent: Node = codec.decode("Node", request.node)
         if sent.metadata.name != name:
             raise Forbidden(f"the certificate belongs to node {name} and cannot register node {sent.metadata.name}")
+        check_supported(name, node_versions([sent]).get(name, ""))
         if request.history not in (None, history := self._history()):
             raise Superseded(f"node {name} follows the masters of epoch {request.history}, but this one has {history}")
         now, uid = self._clock.now(), self._names.uid()

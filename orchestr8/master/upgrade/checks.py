@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -32,9 +32,7 @@ def with_steps(upgrade: Upgrade, observation: Observation) -> Upgrade:
 
 def oldest_version(observation: Observation) -> str:
     """Return the oldest version that any responding host is running."""
-    versions = [
-        host.report.version for host in observation.hosts.values() if host.report is not None and host.report.version
-    ]
+    versions = [host.report.version for host in observation.hosts.values() if host.report is not None]
     return min(versions or [observation.leader_version], key=lambda each: (version_order(each), build_time(each)))
 
 
@@ -83,16 +81,6 @@ def continuing_obstacles(upgrade: Upgrade, observation: Observation) -> list[str
     if not upgrade.rollback and not any(report.has_file(upgrade.version) for report in reports):
         obstacles.append(f"no master has the binary of {upgrade.version} any more: run orchestr8 upgrade FILE")
     return [*obstacles, *_common_obstacles(upgrade, observation)]
-
-
-def isolation_obstacles(upgrade: Upgrade, isolated_namespaces: Collection[str]) -> list[str]:
-    """Return why a rollback would let copies reach production. Masters that are rolled back cannot prevent that."""
-    if not upgrade.rollback or upgrade.old_can_isolate or not isolated_namespaces:
-        return []
-    return [
-        f"{upgrade.version} cannot close the outgoing traffic of the copies {', '.join(sorted(isolated_namespaces))}: "
-        "delete these namespaces first, and turn previews off with `orchestr8 deploy URL --previews ''`"
-    ]
 
 
 _USE_SSH = "use `orchestr8 cluster upgrade-over-ssh`"

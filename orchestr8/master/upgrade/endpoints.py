@@ -28,10 +28,10 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.policy.node_isolation import isolating_policies
 from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation
 from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.upgrade.older_hosts import offline_obstacles
 from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, WAITING, Upgrade
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.messages import TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, Version, WritePiece
@@ -109,8 +109,6 @@ class UpgradeHandler:
             version=manifest.version,
             from_version=oldest,
             old_level=kinds.LEVEL,
-            old_can_isolate=oldest == observation.leader_version,
-            old_can_pin=oldest == observation.leader_version,
             started_at=to_seconds(self.clock.now()),
             workers_at_once=_WORKERS_AT_ONCE,
             timeout_seconds=_TIMEOUT_SECONDS,
@@ -121,9 +119,9 @@ class UpgradeHandler:
             elif last.from_version == upgrade.from_version:  # this master may support a higher level than that version
                 upgrade = replace(upgrade, old_level=last.old_level, backup=last.backup)
         upgrade = self._plan(upgrade, params, observation)
-        return await self._begin(
-            upgrade, revision, params, observation, checks.upgrade_obstacles(upgrade, observation, manifest)
-        )
+        obstacles = checks.upgrade_obstacles(upgrade, observation, manifest)
+        obstacles = obstacles or list(offline_obstacles(self.store.view(), upgrade, manifest.upgrades_from))
+        return await self._begin(upgrade, revision, params, observation, obstacles)
 
     async def _continue(self, params: _Params, *, back: bool) -> dict[str, Any]:
         last, revision = await self._last()
@@ -139,8 +137,7 @@ class UpgradeHandler:
             last = replace(last, rollback=True, version=last.from_version, from_version=last.version, started_at=now)
         observation = await self.hosts.observe()
         upgrade = self._plan(last, params, observation)
-        isolated = {each.metadata.namespace for each in isolating_policies(self.store.view())}
-        obstacles = [*checks.continuing_obstacles(upgrade, observation), *checks.isolation_obstacles(upgrade, isolated)]
+        obstacles = checks.continuing_obstacles(upgrade, observation)
         return await self._begin(upgrade, revision, params, observation, obstacles)
 
     async def _change_running(self, **changes: Any) -> dict[str, Any]:

@@ -9,9 +9,10 @@ from functools import partial
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import node_versions
 from orchestr8.api.storage.redundancy import replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation
@@ -24,7 +25,6 @@ from orchestr8.upgrade.messages import MASTER, WORKER, HostReport, Question, Rea
 _RESPONSE_TIMEOUT_SECONDS = 60.0
 _REPORT_SECONDS = 5.0
 _LAG_ENTRIES = 100  # a master that is further behind is still catching up
-_TOO_OLD = HostReport(version="", obstacle="its version has no `orchestr8 upgrade`")
 
 
 class ClusterHosts:
@@ -63,13 +63,8 @@ class ClusterHosts:
         reports: dict[Target, HostReport] = {}
 
         async def ask(target: Target) -> None:
-            with trio.move_on_after(_REPORT_SECONDS):
-                try:
-                    reports[target] = expect(await self.ask(target, ReportRequest()), HostReport)
-                except (NotFound, Forbidden):
-                    reports[target] = _TOO_OLD
-                except Orchestr8Error:
-                    return
+            with trio.move_on_after(_REPORT_SECONDS), contextlib.suppress(Orchestr8Error):
+                reports[target] = expect(await self.ask(target, ReportRequest()), HostReport)
 
         async with trio.open_nursery() as nursery:
             masters = [Target(MASTER, name) for name in self._store.members().members]
@@ -101,5 +96,4 @@ def _is_ready(node: Node, report: HostReport | None) -> bool:
 
     The version matters because a node stays Ready while its worker restarts.
     """
-    reported_version = node.status.node_info.kubelet_version if node.status.node_info else ""
-    return node.is_ready and (report is None or not report.version or reported_version == f"v{report.version}")
+    return node.is_ready and (report is None or node_versions([node]).get(node.metadata.name) == report.version)

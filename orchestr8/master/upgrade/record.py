@@ -59,8 +59,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``old_level`` is the feature level of the older of the two versions. ``requests`` counts the requests to hosts.
     ``message`` says why it has stopped, or what it is waiting for. With ``ignore_replication``, it does not wait for
-    replicated volumes. ``old_can_isolate`` means that the older version is known to confine copies of namespaces,
-    and ``old_can_pin`` that it adopts pods without an infra container.
+    replicated volumes.
     """
 
     id: str
@@ -68,8 +67,8 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     from_version: str
     old_level: int
     started_at: dt.datetime
-    old_can_isolate: bool = False
-    old_can_pin: bool = False
+    old_can_isolate: bool = True  # only 0.3.0 reads these two, after a rollback
+    old_can_pin: bool = True
     rollback: bool = False
     backup: str = ""
     pause_after: str = ""

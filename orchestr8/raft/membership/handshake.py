@@ -20,7 +20,7 @@ class Hello(msgspec.Struct, frozen=True):
     """The handshake that one master sends to another.
 
     ``address`` is the sender's RPC address. ``members_index`` is the log index of ``members``. ``level`` is the feature
-    level that the sender supports (api/kinds.py). ``version`` is its program version, for display only. ``yours``
+    level that the sender supports (api/kinds.py). ``version`` is its program version. ``yours``
     is the last position of the receiver's log that the sender remembers (raft/core/durability.py).
     """
 

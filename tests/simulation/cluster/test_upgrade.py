@@ -14,18 +14,17 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from orchestr8.api.encoding import codec
-from orchestr8.api.meta import with_metadata
-from orchestr8.api.pods.pod import Pod
-from orchestr8.applications.clone import isolation_policy
+from orchestr8.api.cluster.node import Node, NodeSystemInfo
+from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.errors import BadRequest, Conflict, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
-from orchestr8.master.state.batches import key_of, put
+from orchestr8.master.state.batches import put
 from orchestr8.master.status import report
 from orchestr8.master.status.problems.stale import version_skew
-from orchestr8.master.upgrade import record
-from orchestr8.store.command import Delete, Txn
+from orchestr8.master.upgrade import endpoints, record
+from orchestr8.store.command import Txn
 from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
@@ -46,8 +45,7 @@ class Upgrading:
         self.world = world
         self.roles = {**world.masters, **world.workers}
         self.hosts = {name: FakeUpgradeHost(name, OLD, lambda name=name: self._restart(name)) for name in self.roles}
-        self.older: set[str] = set()
-        world.inbox = lambda role, name: None if name in self.older else FakeInbox(self.hosts[name], role)
+        world.inbox = lambda role, name: FakeInbox(self.hosts[name], role)
 
     def _restart(self, name: str) -> None:
         async def restart() -> None:
@@ -91,10 +89,9 @@ class Upgrading:
 
 
 @asynccontextmanager
-async def upgrading(masters: int = 3, older: tuple[str, ...] = ()) -> AsyncIterator[Upgrading]:
+async def upgrading(masters: int = 3) -> AsyncIterator[Upgrading]:
     async with trio.open_nursery() as nursery:
         made = Upgrading(World(1, nursery, masters, 2))
-        made.older.update(older)
         await made.world.start()
         nursery.start_soon(made.run_hosts)
         await trio.sleep(10)
@@ -140,16 +137,6 @@ async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_cloc
         status = await cluster.world.api()[0].status_fn()
         assert status["upgrade"]["line"] == "to 2.0: paused, 2 of 3 hosts"
         assert "UpgradePaused" in [each["reason"] for each in status["problems"]]
-        store, policy = cluster.world.stores()[0], codec.from_builtins("NetworkPolicy", isolation_policy())
-        policy = with_metadata(policy, namespace="default", uid="policy")
-        await store.propose(Txn("copy", (), (put(policy),)))
-        assert not (await cluster.ask("POST", "rollback", {"dryRun": True}))["obstacles"]
-        last, revision = record.read(store.view())  # as a master of an earlier release would have written it
-        older = replace(last, old_can_isolate=False, old_can_pin=False)
-        await store.propose(record.write(store.view(), older, revision, "older"))
-        (obstacle,) = (await cluster.ask("POST", "rollback"))["obstacles"]
-        assert "cannot close the outgoing traffic of the copies default" in obstacle
-        await store.propose(Txn("no copy", (), (Delete(key_of(policy)),)))
         await cluster.ask("POST", "rollback")
         await cluster.until(lambda upgrade: upgrade.state == record.DONE)
         assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]
@@ -168,11 +155,12 @@ async def test_running_upgrade_can_be_told_to_ignore_a_degraded_volume(autojump_
         assert cluster.old_hosts() == []
 
 
-async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(autojump_clock: MockClock) -> None:
-    async with upgrading(older=("m1", "w2")) as cluster:
+async def test_upgrade_rejects_manual_hosts_unauthorised_users_and_bad_parameters(autojump_clock: MockClock) -> None:
+    async with upgrading() as cluster:
+        cluster.hosts["m1"].obstacle = cluster.hosts["w2"].obstacle = "it has no units"
         for answer in (await cluster.ask("GET", "hosts"), await cluster.start()):
             assert answer["byHand"] == ["m1", "w2"]
-            assert answer["obstacles"][0].startswith("m1, w2: cannot upgrade itself because its version has no")
+            assert answer["obstacles"][0].startswith("m1, w2: cannot upgrade itself because it has no units")
         for method, path in (("GET", ""), ("PUT", "file"), ("POST", "start"), ("POST", "rollback")):
             with pytest.raises(Forbidden):
                 await cluster.ask(method, path, who=Identity("anna"))
@@ -183,6 +171,41 @@ async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(a
             with pytest.raises(BadRequest):
                 await cluster.start(**params)
         assert await cluster.ask("GET", "") == {"upgrade": None}
+
+
+async def test_an_offline_master_may_be_too_old(autojump_clock: MockClock) -> None:
+    async with upgrading(masters=5) as cluster:
+        await cluster.roles[name := next(each for each in cluster.world.masters if each != cluster.leader())].kill()
+        await trio.sleep(10)
+        (obstacle,) = (await cluster.start())["obstacles"]
+        assert obstacle.startswith(f"{name}: offline, and may be older than 1.0")
+
+
+@pytest.mark.parametrize("cause", ["an offline worker", "Caddy"])
+async def test_the_first_new_master_refuses_what_the_old_ones_do_not_check(autojump_clock, monkeypatch, cause) -> None:
+    async with upgrading() as cluster:
+        store, lines = cluster.world.stores()[0], list[str]()
+        if cause == "Caddy":
+            # Today's controller deletes the pod, whereas that of 0.3.0 keeps it.
+            spec = PodSpec(node_name="w1", containers=(Container(name="caddy", image="caddy"),))
+            labels = {"orchestr8.io/ingress": "proxy"}
+            meta = ObjectMeta(name="p", namespace="kube-system", uid="p", labels=labels, finalizers=("test/kept",))
+            await store.propose(Txn("caddy", (), (put(Pod(metadata=meta, spec=spec)),)))
+            expected = "w1: Caddy still serves"
+        else:
+            await cluster.roles["w2"].kill()
+            node = store.view().get(Node, "", "w2")
+            old = replace(node, status=replace(node.status, node_info=NodeSystemInfo(kubelet_version="v0.2.0")))
+            await store.propose(Txn("old", (), (put(old),)))
+            (obstacle,) = (await cluster.start())["obstacles"]
+            assert obstacle.startswith("w2: offline with 0.2.0, but only 1.0 or later can be upgraded")
+            monkeypatch.setattr(endpoints, "offline_obstacles", lambda *_: ())  # as in 0.3.0
+            expected = "w2: offline with 0.2.0, but only 0.3.0 or later can be upgraded: start the host and upgrade to"
+        monkeypatch.setattr(cluster.world, "record", lines.append)
+        await cluster.start()
+        assert (await cluster.until(lambda upgrade: not upgrade.is_busy)).state == record.STOPPED
+        assert any(expected in each for each in lines)
+        assert sorted(host.history for host in cluster.hosts.values()) == [[OLD]] * 4 + [[OLD, NEW, OLD]]
 
 
 @fixes("VersionSkew", "UpgradeStopped", "UpgradePaused")

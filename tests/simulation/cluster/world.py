@@ -20,11 +20,12 @@ from typing import Any
 import trio
 import trio.testing
 
+from orchestr8 import __version__
 from orchestr8.api.cluster.node import Node
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
-from orchestr8.errors import Forbidden
+from orchestr8.errors import ConfigError, Forbidden
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.context import MasterContext
 from orchestr8.master.ingress.acme.client import WebClient
@@ -193,8 +194,8 @@ class SimMaster:
         with scope:
             try:
                 await run_and_reopen(live)
-            except* (OSError, Forbidden) as failed:
-                world.record(f"the process of {self.name} ends: {failed.exceptions[0]}")
+            except* (OSError, Forbidden, ConfigError) as failed:
+                world.record(f"the process of {self.name} ends: {failed.exceptions[0]!r}")
         if self._scope is scope:  # it exited without being killed
             self._scope = None
             world.network.kill(self.name)
@@ -226,6 +227,7 @@ class SimWorker:
         self.kernel = FakeNetwork()
         self.host_services: list[RpcService] = []
         self.build_tools: BuildTools | None = None
+        self.version = __version__
         self.has_power = True
         self.is_starved = False  # its processes are unresponsive, but the kernel still responds
         self.host.reaches = functools.partial(world.reaches, name)
@@ -250,7 +252,7 @@ class SimWorker:
     async def _run(self, task_status: trio.TaskStatus[None]) -> None:
         world = self._world
         inbox, masters = world.inbox("worker", self.name), tuple(world.members.values())
-        version = f"v{inbox.version}" if inbox else ""
+        version = f"v{inbox.version if inbox else self.version}"
         settings = AgentSettings(node_name=self.name, node_ip=self.ip, masters=masters, version=version)
         network = world.network.host(self.name, [NODES], f"{self.name}:0", f"system:node:{self.name}")
         with trio.CancelScope() as scope:

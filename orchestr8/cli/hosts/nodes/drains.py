@@ -9,10 +9,7 @@ import msgspec
 from orchestr8.api.cluster.drain import NODE_LINE, DrainParameters, DrainRules
 from orchestr8.cli.hosts.nodes.forecast import pods_to_remove, print_moves, select_node_pods
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.operations.commands import (
-    DRAIN_RECONNECT_SECONDS,
-    DRAINS_PATH,
-)
+from orchestr8.cli.objects.operations.commands import DRAIN_RECONNECT_SECONDS, DRAINS_PATH
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure

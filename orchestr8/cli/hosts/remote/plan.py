@@ -17,7 +17,8 @@ from orchestr8.cli.hosts.setup import setup_marker
 from orchestr8.config import HOST_NAME
 from orchestr8.doctor.system import describe_too_old
 from orchestr8.errors import Conflict
-from orchestr8.release.manifest import ReleaseManifest, is_newer, version_order
+from orchestr8.release.manifest import ReleaseManifest, is_newer, is_older
+from orchestr8.upgrade.compatibility import path_obstacle
 
 Action = Literal[
     "install",
@@ -216,6 +217,7 @@ def plan_upgrade(hosts: Sequence[ObservedHost], cluster: ClusterState, program: 
     members = [host for host in hosts if host.roles]
     versions = {id(host): _running_versions(host, cluster) for host in members}
     outdated = [host for host in members if {host.file_version, *versions[id(host)]} != {program.version}]
+    _raise_conflicts(_unsupported_members(cluster, program))
     if all(host.file_version and versions[id(host)] <= {host.file_version} for host in members):
         everywhere = {each.version for each in (*cluster.masters.values(), *cluster.nodes.values())}
         return [SshStep("upgrade", masters[0])] if outdated or everywhere != {program.version} else []
@@ -242,7 +244,12 @@ def plan_upgrade(hosts: Sequence[ObservedHost], cluster: ClusterState, program: 
                 for name, at in cluster.masters.items()
                 if not at.is_up
             ),
-            *(problem for host in outdated for problem in _upgrade_path_problems(host, versions[id(host)], program)),
+            *(
+                f"{host} runs {version}, which is newer than the binary ({program.version}): use a newer binary"
+                for host in outdated
+                for version in sorted(versions[id(host)])
+                if is_newer(version, program.version)
+            ),
         ]
     )
     outdated.sort(key=lambda host: 2 if "master" not in host.roles else host.name_as("master") == cluster.leader)
@@ -410,12 +417,9 @@ def _running_versions(host: ObservedHost, cluster: ClusterState) -> set[str]:
     return {each.version for each in known if each is not None and each.version}
 
 
-def _upgrade_path_problems(host: ObservedHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
-    for version in sorted(versions):
-        if version_order(version) < version_order(program.upgrades_from):
-            yield (
-                f"{host} runs {version}, but the binary requires {program.upgrades_from} or newer: upgrade to "
-                "that first"
-            )
-        elif is_newer(version, program.version):
-            yield f"{host} runs {version}, which is newer than the binary ({program.version}): use a newer binary"
+def _unsupported_members(cluster: ClusterState, program: ReleaseManifest) -> Iterator[str]:
+    """This includes the members that are offline or not among the hosts, because the new masters would reject them."""
+    members = (*cluster.masters.items(), *cluster.nodes.items())
+    for name, version in sorted({(name, each.version) for name, each in members}):
+        if is_older(version, program.upgrades_from):
+            yield f"{name}: {path_obstacle(version, program)}"

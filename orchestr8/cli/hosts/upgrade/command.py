@@ -18,7 +18,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import CHECK_FAILED, UNREACHABLE, Failure, reporting_errors, require_root
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, duration_seconds
-from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
+from orchestr8.errors import DeadlineExceeded, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
 
 PATH = "/orchestr8/v1/upgrade"
 _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
@@ -34,7 +34,7 @@ _Json = dict[str, Any]
 Examples:
   orchestr8 upgrade ./orchestr8                    # Upgrade every host without restarting pods
   orchestr8 upgrade https://example.org/orchestr8  # Download the binary on this machine first
-  orchestr8 upgrade 0.2.0                          # Download it from spec.releases.url in the settings
+  orchestr8 upgrade 0.4.0                          # Download it from spec.releases.url in the settings
   orchestr8 upgrade ./orchestr8 --dry-run          # Run all checks and show the order of hosts
   orchestr8 upgrade ./orchestr8 --pause-after m1   # Pause after m1; then --resume or --rollback
   orchestr8 upgrade                                # Watch the current upgrade; Ctrl-C does not stop it
@@ -145,13 +145,7 @@ def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> _Jso
     from orchestr8.cli.transport.http import JSON
 
     content_type = "application/octet-stream" if isinstance(body, bytes) else JSON
-    try:
-        response: _Json = cluster.api.request(method, path, body, content_type=content_type).json()
-    except NotFound as error:
-        if "could not find the requested resource" not in error.message:
-            raise
-        message = f"nothing was changed: {cluster.api.server} runs an older version without `orchestr8 upgrade`"
-        raise Failure(message, "use `orchestr8 cluster upgrade-over-ssh`", _CONFLICT) from error
+    response: _Json = cluster.api.request(method, path, body, content_type=content_type).json()
     return response
 
 

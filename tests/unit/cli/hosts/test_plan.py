@@ -189,7 +189,7 @@ def test_hosts_that_run_the_release_binary_upgrade_themselves():
     [
         (all_joined(file_version=""), cluster("m1 m2 m3?", version="0.1.0"), {}, "master m3 is not connected"),
         (all_joined(file_version="")[1:], cluster(version="0.1.0"), {}, "master m1 is not among the hosts"),
-        (all_joined(file_version=""), cluster(version="0.1.0"), {"upgrades_from": "0.1.5"}, "requires 0.1.5 or newer"),
+        (all_joined(file_version=""), cluster(version="0.1.0"), {"upgrades_from": "0.1.5"}, "upgrade to 0.1.5 first"),
         (all_joined(file_version=""), cluster(version="0.3"), {}, "newer than the binary"),
         (all_joined(file_version="", running=False), cluster(version="0.1.0"), {}, "the worker on w1 is not running"),
     ],
@@ -247,3 +247,12 @@ def test_restore_keeps_the_nodes_of_listed_hosts_and_removes_the_others_last():
     (step,) = plan.plan_restore(hosts, restored("m1 m2", "m2 m3? w1 w2"), FILE, "url")
     assert (step.action, step.role, step.member) == ("drop", "worker", "m3")
     assert plan.plan_restore(hosts, restored("m1 m2", "m2 w1 w2"), FILE, "url") == []
+
+
+@pytest.mark.parametrize("file_version", ["", "0.1.5"])
+def test_one_old_offline_node_prevents_the_upgrade(file_version):
+    state = cluster(version="0.1.5")
+    state.nodes["w9"] = ObservedMember("10.0.0.9", "0.1.0", is_up=False)
+    program = msgspec.structs.replace(FILE, upgrades_from="0.1.5")
+    with pytest.raises(Conflict, match=r"^w9: 0\.1\.0 is too old .* upgrade to 0\.1\.5 first$"):
+        plan.plan_upgrade(all_joined(file_version=file_version), state, program)
