@@ -101,7 +101,8 @@ KINDS: tuple[Kind, ...] = (
 SERVED: tuple[Kind, ...] = (*KINDS, *events.OTHER_FORMS, *autoscaling_v1.OTHER_FORMS)
 
 # This release's feature level. A kind is writable once all masters support its level (raft/health/feature_level.py).
-LEVEL = max(kind.level for kind in KINDS)
+LEVEL = 2
+BASE_LEVEL = 2  # that of UPGRADES_FROM, which every master therefore supports
 _CUSTOM_CACHE_SIZE = 1_024
 
 _BY_NAME = {kind.kind: kind for kind in KINDS}

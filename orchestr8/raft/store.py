@@ -364,6 +364,7 @@ class ReplicatedStore:
 
     async def _commit_claim(self, claim: LeaderClaim) -> Result | None:
         try:
+            await self.feature_level.raise_to_base()
             return (await self.proposer.commit(encode_command(claim)))[1]
         except (NotLeader, OutcomeUnknown):
             return None

@@ -23,7 +23,6 @@ from orchestr8.master.operations.objects import find_operation, progress_fields,
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep, key_of, transaction
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
@@ -71,7 +70,7 @@ class AutomaticRecord:
 
     def _step(self, fields: dict[str, Any], view: View) -> TransactionStep | None:
         now, namespace = to_seconds(self._deps.clock.now()), view.get(Namespace, "", self._namespace)
-        if namespace is None or namespace.metadata.deletion_timestamp or new_kinds_at(view, now):
+        if namespace is None or namespace.metadata.deletion_timestamp:
             return None
         target = self._spec.target.replace("/", "-")
         if len(target) > _TARGET_CHARS:

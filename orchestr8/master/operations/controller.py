@@ -18,7 +18,6 @@ from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cluster.bundled_definitions import INSTALLED, aggregated_role, definition_write
 from orchestr8.master.controllers.cluster.default_roles import READ, WRITE
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Write
 from orchestr8.store.view import Change, View
@@ -41,8 +40,6 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     """Reconcile the installation, or the operations of one namespace."""
     if key != _DEFINITION:
         return _expire(operations_in(view, key.namespace), now.wall)
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     writes: list[Write] = [Create(role) for role in _ROLES if view.get(ClusterRole, "", role.metadata.name) is None]
     for name, define in ((key.name, _definition), (application.DEFINITION, application_definition)):
         stored = view.get(CustomResourceDefinition, "", name)

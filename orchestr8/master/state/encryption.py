@@ -1,8 +1,7 @@
 """Keep this master's on-disk state encrypted with the key generation that ClusterSettings specifies.
 
 Each master has its own keys; the settings only name the generation. A master keeps serving while its files are
-re-encrypted, and resumes the work after a restart. Files written by an older version stay unencrypted while the upgrade
-can still be rolled back, because that version could not read them otherwise.
+re-encrypted, and resumes the work after a restart.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from typing import Any, Protocol
 import msgspec
 import trio
 
-from orchestr8 import limits
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.master.state import cluster_settings
@@ -57,11 +55,8 @@ class StateEncryption:
 
     async def run(self, store: JournalStore, *other_files: Reencrypt) -> None:
         """Keep all files encrypted with the desired key, forever. ``other_files`` covers other users of the keys."""
-        started = trio.current_time()
         while True:
-            wanted = generation_due(
-                self._keys.generation, wanted_generation(store.view()), trio.current_time() - started
-            )
+            wanted = max(self._keys.generation, wanted_generation(store.view()))
             if self.generation == wanted:
                 await trio.sleep_until(next_tick(_POLL_SECONDS))
                 continue
@@ -103,16 +98,6 @@ def wanted_generation(view: View) -> int:
     return cluster_settings.cluster_settings(view).spec.security.encryption_key_generation or FIRST
 
 
-def generation_due(own: int, wanted: int, up_seconds: float) -> int:
-    """Return the key generation that this master's files should use now.
-
-    0 means that files left by an older version stay unencrypted.
-    """
-    if own == 0 and wanted == FIRST and up_seconds < limits.LEVEL_SETTLE_SECONDS:
-        return 0
-    return max(own, wanted)
-
-
 def status_json(wanted: int, reached: Mapping[str, int]) -> dict[str, Any]:
     """Describe the encryption state for `orchestr8 status`, as JSON-compatible data. Pure.
 
@@ -124,5 +109,5 @@ def status_json(wanted: int, reached: Mapping[str, int]) -> dict[str, Any]:
     if behind:
         line = f"encrypted; {', '.join(behind)} not yet using key {wanted}"
     if unencrypted:
-        line = f"unencrypted on {', '.join(unencrypted)} until the upgrade can no longer be rolled back (ten minutes)"
+        line = f"not yet encrypted on {', '.join(unencrypted)}"
     return {"keyGeneration": wanted, "masters": dict(reached), "line": line}

@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 
-from orchestr8.api import kinds
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future
-
-_LEVEL_POLL_SECONDS = 1
 
 
 def pods_of(view: View, owner: Object) -> list[Pod]:
@@ -52,14 +49,6 @@ def next_available(pods: Iterable[Pod], min_ready_seconds: int | None, now: date
 
 def earliest(*moments: datetime | None) -> datetime | None:
     return min(filter(None, moments), default=None)
-
-
-def new_kinds_at(view: View, now: datetime) -> datetime | None:
-    """Return None if the feature level allows writing this version's new kinds, or else when to check again.
-
-    A change of the feature level produces no watch event; see raft/health/feature_level.py.
-    """
-    return now + timedelta(seconds=_LEVEL_POLL_SECONDS) if view.level < kinds.LEVEL else None
 
 
 def is_controlled_by(obj: Object, uid: str) -> bool:

@@ -4,10 +4,11 @@ A master rejects a write of a kind that it does not know, while a newer master a
 permanently. Each kind therefore belongs to a level (api/kinds.py), the state records the current level, and no kind
 above that level enters the log.
 
-Once all masters support the next level, the leader raises the level with a log entry. A new cluster does so
-immediately. An existing cluster waits for limits.LEVEL_SETTLE_SECONDS, during which the upgrade can still be rolled
-back, or until a user writes a kind that needs the new level. From then on, a master that is downgraded is rejected with
-an explanation (orchestr8/raft/transport.py). The design follows etcd's cluster version.
+A leader first raises a new or old state to the base level, so only this release's new kinds ever have to wait. Once all
+masters support those, it raises the level again. A new cluster does so immediately. An existing cluster waits for
+limits.LEVEL_SETTLE_SECONDS, during which the upgrade can still be rolled back, or until a user writes a kind that needs
+the new level. From then on, a master that is downgraded is rejected with an explanation (orchestr8/raft/transport.py).
+The design follows etcd's cluster version.
 """
 
 from __future__ import annotations
@@ -61,6 +62,11 @@ class FeatureLevel:
     def _is_founding(self) -> bool:
         return self._driver.replica.state.claim <= 1
 
+    async def raise_to_base(self) -> None:
+        """Raise the level to the one that every admitted master supports. Raises NotLeader or OutcomeUnknown."""
+        if self._driver.replica.state.level < kinds.BASE_LEVEL:
+            await self._commit(RaiseLevel(f"level-{kinds.BASE_LEVEL}", kinds.BASE_LEVEL))
+
     def request_raise(self) -> None:
         """Raise the level as soon as possible, because a user needs one of its kinds."""
         self._is_needed = True
@@ -69,7 +75,7 @@ class FeatureLevel:
     async def run(self) -> None:
         while True:
             replica = self._driver.replica
-            while replica.leads_with_full_state and replica.state.level < kinds.LEVEL:
+            while replica.leads_with_full_state and kinds.BASE_LEVEL <= replica.state.level < kinds.LEVEL:
                 self._requested = trio.Event()  # reset before the check, so that a request during it is not lost
                 await self._raise_if_supported()
                 with trio.move_on_after(_FOUNDING_CHECK_SECONDS if self._is_founding else _CHECK_SECONDS):

@@ -10,12 +10,18 @@ from trio.testing import MockClock
 from orchestr8 import __version__, limits
 from orchestr8.api import kinds
 from orchestr8.errors import Forbidden, OlderMasters
-from orchestr8.raft import write_admission
+from orchestr8.raft import transport, write_admission
 from orchestr8.raft.membership.handshake import check_feature_level
 from orchestr8.store.command import Key, Put, StageChunk, Txn, encode_batch
 from tests.simulation.raft.cluster import Cluster, put, running
 
 NEW = Key("StatefulSet", "default", "db")
+
+
+@pytest.fixture
+def first_kinds_are_new(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Imitate a release that adds kinds."""
+    monkeypatch.setattr(kinds, "BASE_LEVEL", 0)
 
 
 def new_kind(request_id: str) -> Txn:
@@ -38,6 +44,24 @@ async def until_level(cluster: Cluster, level: int, seconds: float) -> None:
             await trio.sleep(0.1)
 
 
+async def test_a_leader_has_the_base_level_although_a_master_is_absent(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        await cluster.kill("m3")
+        leader = await cluster.wait_leader()
+        await cluster.propose(leader, new_kind("1"))
+        assert levels(cluster) <= {0, kinds.BASE_LEVEL} and cluster.stores[leader].view().stored(*NEW) is not None
+
+
+@pytest.mark.parametrize("version", ["", "0.2.0+20261231231734.gfeb1bfb6"])
+async def test_a_master_older_than_the_previous_release_is_rejected(autojump_clock, monkeypatch, version) -> None:
+    monkeypatch.setattr(transport, "__version__", version)
+    async with running() as cluster:
+        await trio.sleep(20)
+        assert cluster.leader() is None
+        assert "upgrade every host to 0.3.0 first" in cluster.stores["m1"].status().refusal_reasons["m2"]
+
+
+@pytest.mark.usefixtures("first_kinds_are_new")
 async def test_new_cluster_supports_every_kind_immediately(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         await cluster.wait_leader()
@@ -48,6 +72,7 @@ async def test_new_cluster_supports_every_kind_immediately(autojump_clock: MockC
             assert store.status().versions == dict.fromkeys(cluster.members, __version__)
 
 
+@pytest.mark.usefixtures("first_kinds_are_new")
 async def test_new_kinds_are_rejected_while_a_master_is_older(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for name in cluster.members:
@@ -69,6 +94,7 @@ async def test_new_kinds_are_rejected_while_a_master_is_older(autojump_clock: Mo
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("first_kinds_are_new")
 async def test_level_is_raised_only_after_a_rollback_window(autojump_clock: MockClock) -> None:
     async with running() as cluster:
         for name in cluster.members:

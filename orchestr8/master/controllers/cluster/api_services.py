@@ -24,7 +24,6 @@ from orchestr8.api.fields import change
 from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition, transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers import Moment
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -39,8 +38,6 @@ _LOCAL = ("True", "Local", "Local APIServices are always available")
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Reconcile all APIServices at once; ``key`` is constant."""
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     missing = {each.metadata.name: each for each in _local_api_services(view)}
     writes: list[Write] = []
     for stored in view.list(APIService):

@@ -24,7 +24,6 @@ from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.access import trust_record
 from orchestr8.master.controllers import Moment
 from orchestr8.master.policy.namespace_limits.quota_enforcement import limit_violation
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.pki.trust import Trust
 from orchestr8.store import shares
 from orchestr8.store.command import Key
@@ -68,8 +67,6 @@ class InitialObjects:
                     retry_at = now.wall + _REJECTED_RETRY
                 else:
                     writes.append(Create(account))
-        if (wake_at := new_kinds_at(view, now.wall)) is not None:  # older masters cannot decode PriorityClasses
-            return Plan(tuple(writes), wake_at=min(wake_at, retry_at or wake_at))
         missing = [each for each in SYSTEM_CLASSES if view.get(PriorityClass, "", each.metadata.name) is None]
         return Plan((*writes, *(Create(each) for each in missing)), wake_at=retry_at)
 
@@ -128,8 +125,6 @@ class LocalStorageClass:
         """Reconcile one built-in StorageClass."""
         if view.get(StorageClass, "", key.name) is not None:
             return NOTHING
-        if (wake_at := new_kinds_at(view, now.wall)) is not None:
-            return Plan(wake_at=wake_at)
         annotations = {storage.DEFAULT_CLASS: "true"} if key.name == storage.LOCAL_CLASS else {}
         provisioner, parameters = _STORAGE_CLASSES[key.name]
         storage_class = StorageClass(

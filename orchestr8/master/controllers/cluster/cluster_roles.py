@@ -17,7 +17,6 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cluster.default_roles import BINDINGS, ROLES, aggregated, cluster_roles
 from orchestr8.master.state.batches import key_of
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Update
 from orchestr8.store.view import Change, View
@@ -33,8 +32,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if stored is None:
         if default is None:
             return NOTHING
-        wake_at = new_kinds_at(view, now.wall)
-        return Plan((Create(default),)) if wake_at is None else Plan(wake_at=wake_at)
+        return Plan((Create(default),))
     desired: Any = stored.obj
     if default is not None and desired.metadata.annotations.get(AUTOUPDATE) != "false":
         desired = (

@@ -16,7 +16,6 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.access import trust_record
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state.batches import key_of
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.pki import front_proxy
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
@@ -41,8 +40,6 @@ def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
     """Reconcile the ConfigMap and the Role; ``key`` is constant."""
     if trust is None or view.get(Namespace, "", _KEY.namespace) is None:
         return NOTHING
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     trusted = trust.authorities.trusted
     data = {
         "client-ca-file": trust.authorities.bundle_pem.decode(),

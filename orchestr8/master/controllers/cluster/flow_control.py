@@ -14,7 +14,6 @@ from orchestr8.api.machinery.conditions import find_condition, replace_condition
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers import Moment
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, UpdateStatus
 from orchestr8.store.view import Change, View
@@ -47,8 +46,6 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if key != _ALL_LEVELS:
         schema = view.get(FlowSchema, "", key.name)
         return NOTHING if schema is None else _update_dangling_condition(view, schema, now)
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     return Plan(
         tuple(
             Create(apply_defaults(PriorityLevelConfiguration(metadata=ObjectMeta(name=name), spec=spec)))

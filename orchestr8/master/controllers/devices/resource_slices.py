@@ -16,9 +16,8 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.validation import syntax
 from orchestr8.master.controllers import Moment
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
-from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update, Write
+from orchestr8.store.plan import Create, Plan, Remove, Update, Write
 from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = ("Node", "ResourceSlice", "DeviceClass")
@@ -31,10 +30,7 @@ _POOL_DEVICES_MAX = 32 * _SLICE_DEVICES  # so that one transaction can replace a
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Reconcile the slices of one node, or all DeviceClasses."""
     writes = tuple(_class_writes(view) if key == _CLASSES else _slice_writes(view, key.name))
-    if not writes:
-        return NOTHING
-    wake_at = new_kinds_at(view, now.wall)
-    return Plan(writes) if wake_at is None else Plan(wake_at=wake_at)
+    return Plan(writes)
 
 
 def affected(changed: Change, view: View) -> Iterator[Key]:

@@ -22,7 +22,6 @@ from orchestr8.api.network.service import Service
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.network.service_ranges import DEFAULT_RANGE, ServiceRanges
 from orchestr8.master.state import cluster_settings
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update
 from orchestr8.store.view import Change, View
@@ -37,11 +36,7 @@ _FAMILY = "ipaddress.kubernetes.io/ip-family"
 
 def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
     """Reconcile the ServiceCIDR or one IPAddress."""
-    wake_at = new_kinds_at(view, now.wall)
-    if key == _DEFAULT_RANGE:
-        return _reconcile_range(view, now, ranges) if wake_at is None else Plan(wake_at=wake_at)
-    # creating the range requeues all addresses
-    return _reconcile_address(view, key.name) if wake_at is None else NOTHING
+    return _reconcile_range(view, now, ranges) if key == _DEFAULT_RANGE else _reconcile_address(view, key.name)
 
 
 def affected(changed: Change, view: View) -> Iterator[Key]:
@@ -51,8 +46,6 @@ def affected(changed: Change, view: View) -> Iterator[Key]:
                 yield from _address_keys(side.obj)
     elif changed.key.kind == "IPAddress":
         yield changed.key
-    elif changed.key == _DEFAULT_RANGE and changed.before is None:
-        yield from all_keys(view)
     else:
         yield _DEFAULT_RANGE
 

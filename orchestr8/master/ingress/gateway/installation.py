@@ -25,7 +25,6 @@ from orchestr8.master.controllers.cluster.default_roles import READ, WRITE
 from orchestr8.master.ingress.gateway import CLASS, CONTROLLER, GROUP, objects
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.state import cluster_settings
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan
 from orchestr8.store.view import Change, View
@@ -57,8 +56,6 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     """Reconcile the whole installation at once; ``key`` is constant."""
     if not cluster_settings.cluster_settings(view).spec.gateway.enabled:
         return NOTHING
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     roles = [Create(role) for role in _ROLES if view.get(ClusterRole, "", role.metadata.name) is None]
     gateway_class = class_writes(view, NAMES[0], ObjectMeta(name=CLASS), {"spec": {"controllerName": CONTROLLER}})
     return Plan((*definition_writes(view, PACKED, NAMES, VERSION, _is_ours_and_older), *roles, *gateway_class))

@@ -19,7 +19,6 @@ from orchestr8.api.storage.attachment import VolumeAttachment, VolumeAttachmentS
 from orchestr8.api.storage.csi_volume import allows_many_nodes, csi_source, source_named
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers import Moment
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.master.volume_rules.csi_volumes import (
     BoundCsiVolume,
     bound_csi_volumes,
@@ -44,8 +43,6 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     nodes = view.list(Node)
     if not sources and not any(node.status.volumes_attached for node in nodes):
         return NOTHING
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     needed = {each.source.attachment_name(node): (node, each) for node, each in _needed_volumes(view, nodes)}
     occupied: dict[str, set[str]] = defaultdict(set)  # the nodes that have each volume attached or mounted
     attached: dict[str, set[str]] = defaultdict(set)  # the volumes that are attached to each node

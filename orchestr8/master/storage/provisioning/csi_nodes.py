@@ -12,7 +12,6 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.api.storage.csi import CSINode
 from orchestr8.master.controllers import Moment
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan
 from orchestr8.store.view import Change, View
@@ -23,8 +22,6 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     node = view.get(Node, "", key.name)
     if node is None or node.metadata.deletion_timestamp is not None or view.get(CSINode, "", key.name) is not None:
         return NOTHING
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     owner = OwnerReference(api_version=node.api_version, kind=node.kind, name=key.name, uid=node.metadata.uid)
     return Plan((Create(CSINode(metadata=ObjectMeta(name=key.name, owner_references=(owner,)))),))
 

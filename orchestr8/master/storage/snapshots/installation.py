@@ -14,7 +14,6 @@ from orchestr8.api.storage.volume import DISK_CLASS, DISK_PROVISIONER
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cluster.bundled_definitions import aggregated_role, class_writes, definition_writes
 from orchestr8.master.controllers.cluster.default_roles import READ, WRITE
-from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.master.storage.snapshots.objects import CLASS_KIND, DEFAULT_CLASS, GROUP
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan
@@ -35,8 +34,6 @@ _ROLES = (
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Reconcile the whole installation at once; ``key`` is constant."""
-    if (wake_at := new_kinds_at(view, now.wall)) is not None:
-        return Plan(wake_at=wake_at)
     roles = [Create(role) for role in _ROLES if view.get(ClusterRole, "", role.metadata.name) is None]
     metadata = ObjectMeta(name=DISK_CLASS, annotations={DEFAULT_CLASS: "true"})
     default_class = class_writes(view, NAMES[0], metadata, {"driver": DISK_PROVISIONER, "deletionPolicy": "Delete"})

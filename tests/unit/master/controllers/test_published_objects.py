@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import pytest
-
-from orchestr8.api import kinds
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.cluster.flow_control import FlowSchema, PriorityLevelConfiguration
 from orchestr8.api.machinery.conditions import condition_status
@@ -18,7 +13,6 @@ from orchestr8.master.controllers.cleanup import expiry
 from orchestr8.master.controllers.cluster import flow_control
 from orchestr8.master.controllers.network import ip_addresses
 from orchestr8.master.controllers.network.service_ranges import ServiceRanges
-from orchestr8.store.state import State
 from tests.support.api.valid_objects import good
 from tests.support.controllers.cluster import World, key
 from tests.support.controllers.published_objects import follow
@@ -50,15 +44,6 @@ def test_ip_addresses_are_created_and_deleted_with_their_services() -> None:
     world.put(service("next", "10.96.0.9"))
     follow(world, ip_addresses, since, RANGES)
     assert parents(world) == {"10.96.0.9": "next", "192.0.2.1": "a"}
-
-
-@pytest.mark.parametrize(("controller", "arguments"), [(ip_addresses, (RANGES,)), (flow_control, ())])
-def test_nothing_is_written_while_a_downgrade_is_possible(controller: Any, arguments: tuple[Any, ...]) -> None:
-    world = World()
-    world.state = State(kinds.LEVEL - 1)
-    world.put(service("web", "10.96.0.9"))
-    plans = [controller.decide(world.view, each, world.now, *arguments) for each in controller.all_keys(world.view)]
-    assert not any(plan.writes for plan in plans) and any(plan.wake_at for plan in plans)
 
 
 def test_flow_schema_is_dangling_until_its_priority_level_exists() -> None:

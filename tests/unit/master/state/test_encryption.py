@@ -11,7 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8 import limits
-from orchestr8.master.state.encryption import StateEncryption, generation_due, status_json
+from orchestr8.master.state.encryption import StateEncryption, status_json
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.raft.cluster import Cluster, put, running
@@ -37,7 +37,7 @@ async def reaches(encryption: StateEncryption, generation: int) -> None:
             await trio.sleep(0.1)
 
 
-async def test_encryption_starts_once_the_upgrade_has_settled(
+async def test_the_plain_files_of_the_first_release_are_encrypted(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "LOG_ENTRIES_BEFORE_SNAPSHOT", 5)
@@ -46,10 +46,9 @@ async def test_encryption_starts_once_the_upgrade_has_settled(
         await cluster.wait_leader()
         for number in range(8):
             await cluster.propose("m1", put(f"before-{number}", SECRET))
+        assert in_the_clear(cluster)
         encryption = StateEncryption(cluster.encrypted["m1"], keys)
         nursery.start_soon(encryption.run, cluster.stores["m1"])
-        await trio.sleep(limits.LEVEL_SETTLE_SECONDS - 10)
-        assert in_the_clear(cluster), "the older version could not be put back"
         await reaches(encryption, 1)
         assert not in_the_clear(cluster)
         await cluster.propose("m1", put("after", SECRET))
@@ -88,17 +87,7 @@ async def test_key_rotation_under_load_leaves_only_the_new_key(
         assert cluster.stores["m1"].digest() == digest
 
 
-@pytest.mark.parametrize(
-    ("own", "wanted", "up_seconds", "expected"),
-    [(0, 1, 0.0, 0), (0, 1, 600.0, 1), (0, 2, 0.0, 2), (1, 1, 0.0, 1), (1, 2, 0.0, 2), (5, 2, 900.0, 5)],
-)
-def test_due_key_generation_depends_on_settings_and_uptime(
-    own: int, wanted: int, up_seconds: float, expected: int
-) -> None:
-    assert generation_due(own, wanted, up_seconds) == expected
-
-
 def test_status_names_masters_without_the_current_key() -> None:
     assert status_json(1, {"m1": 1, "m2": 1})["line"] == "encrypted, key 1"
     assert status_json(2, {"m1": 2, "m2": 1})["line"] == "encrypted; m2 not yet using key 2"
-    assert status_json(1, {"m1": 1, "m2": 0})["line"].startswith("unencrypted on m2")
+    assert status_json(1, {"m1": 1, "m2": 0})["line"].startswith("not yet encrypted on m2")

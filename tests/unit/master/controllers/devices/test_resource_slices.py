@@ -9,7 +9,6 @@ from orchestr8.api.devices.slices import ResourceSlice
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.master.controllers.devices import resource_slices
-from orchestr8.store.state import State
 from tests.support.controllers.cluster import World, node
 
 
@@ -59,11 +58,3 @@ def test_unusual_device_names_become_valid_and_distinct() -> None:
         errors = FieldErrors()
         kinds.by_name(each.kind).validate(errors, each)
         assert errors.causes == ()
-
-
-def test_nothing_is_published_while_a_downgrade_is_possible() -> None:
-    world = World()
-    world.state = State(kinds.LEVEL - 1)
-    report(world, "a", {"nvidia.com/gpu": ("0",)})
-    plans = [resource_slices.decide(world.view, key, world.now) for key in resource_slices.all_keys(world.view)]
-    assert [(plan.writes, plan.wake_at is not None) for plan in plans] == [((), True)] * 2
