@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.application import ApplicationSource, UpdateOptions
+from orchestr8.api.cluster.upgrade_gate import Feature
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE, RESTART_POLICY
 from orchestr8.applications.databases import objects as databases
@@ -82,6 +83,13 @@ class ReleaseRequest(
     def pending_builds(self) -> list[PendingBuild]:
         services = self.project.builds.values() if self.project else ()
         return list(filter(None, (self.build, *(each.pending for each in services))))
+
+    @property
+    def new_features(self) -> list[Feature]:
+        """Return the features of this request that masters of the previous release lack."""
+        has_ephemeral_paths = self.application.ephemeral_paths is not None
+        uses = {Feature.RELEASE_AGAIN: self.again, Feature.EPHEMERAL_PATHS: has_ephemeral_paths}
+        return [feature for feature, is_used in uses.items() if is_used]
 
     @property
     def is_for_container(self) -> bool:

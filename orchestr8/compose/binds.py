@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
+from orchestr8.api.cluster.upgrade_gate import Feature, require_upgraded
 from orchestr8.api.storage.backup_policy import ENABLED, is_opted_out
 from orchestr8.api.storage.host_directory import HAS_FILES, HOST_DIRECTORY, is_system_path
 from orchestr8.api.storage.volume import SELECTED_NODE
@@ -132,6 +133,7 @@ class _Planner:
         is_directory = plain.path_type != "File" and kind != "special"
         if not (is_directory and is_placed_alike and sources.nodes.support_directories):
             return plain
+        require_upgraded(Feature.HOST_DIRECTORIES, sources.nodes.versions)
         return BindTarget(self._new_claim(source, path, has_files=is_running or kind == "directory", family=family))
 
     def _becomes_claim(self, source: _Source, family: list[_Source]) -> bool:

@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 import trio
 
 from orchestr8.api.storage.file_notes import ArchiveNotes
-from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE, TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotInfo, SnapshotReference, WriteResult
@@ -107,7 +107,7 @@ class FakeVolumes:
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
-        return (TRASH_FEATURE, HOST_DIRECTORY_FEATURE)
+        return (TRASH_FEATURE,)
 
     async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
         raise VolumeFailed("this host has no disk volumes")

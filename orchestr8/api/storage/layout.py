@@ -17,7 +17,6 @@ WAL_FEATURE = "PointInTimeRecovery"  # the worker can archive and restore WAL, w
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
 NOCOW_FEATURE = "NoCowVolumes"  # accompanies DISK_FEATURE, because masters of 0.3.0 check it
-HOST_DIRECTORY_FEATURE = "HostDirectoryVolumes"  # the worker backs up and restores a directory that a user chose
 # Annotation of a volume: the nodes, separated by commas, whose copy is not overwritten in place.
 OUTDATED_LAYOUT_ON = "orchestr8.io/outdated-layout-on"
 OUTDATED_LAYOUT, CURRENT_LAYOUT = "outdated-layout", "current-layout"  # a node's reports on its copy
@@ -49,8 +48,6 @@ class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return the features that a node needs to hold the volume."""
         if self.export is not None:
             return frozenset({NFS_FEATURE})
-        if self.host_directory is not None:
-            return frozenset({HOST_DIRECTORY_FEATURE})
         if self.fs_type == BTRFS:
             return frozenset({DISK_FEATURE, BTRFS_FEATURE})
         return frozenset({DISK_FEATURE} if self.fs_type else ())

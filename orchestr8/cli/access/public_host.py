@@ -10,7 +10,6 @@ from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
 from orchestr8.applications.objects import Document
 from orchestr8.applications.public_host import PUBLIC_NAME, PUBLIC_NAMESPACE, TOKEN_KEY, WAKE_PATH, public_ingress
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.operations.releases import find_releasing_master
 from orchestr8.cli.objects.site import HttpsSite
 from orchestr8.cli.objects.writing import reference, write_objects
 from orchestr8.cli.output.failures import Failure
@@ -28,7 +27,6 @@ def serve_public_host(cluster: Cluster, host: str, acme_directory: str, *, is_we
     """Wait until a master responds through every proxy. Raises Failure."""
     cluster.namespace = PUBLIC_NAMESPACE
     site = HttpsSite(cluster, host, WAKE_PATH if is_webhook_only else "/ui/")
-    find_releasing_master(cluster)  # earlier masters lack both features
     site.check(PUBLIC_NAME)
     if acme_directory:
         change = {"spec": {"ingress": {"acme": {"directory": acme_directory}}}}

@@ -46,6 +46,8 @@ def preview_release(cluster: Cluster, request: ReleaseRequest, *, diff: bool = F
 @contextlib.contextmanager
 def _request_body(cluster: Cluster, request: ReleaseRequest, inline_bytes: int = _INLINE_BYTES) -> Iterator[Document]:
     """Put a large bundle into Secrets meanwhile. If the client is lost, the operation deletes them."""
+    for feature in request.new_features:
+        cluster.require_upgraded(feature)
     if (project := request.project) is None or len(project.bundle) <= inline_bytes:
         yield msgspec.to_builtins(request)
         return

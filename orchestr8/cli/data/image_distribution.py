@@ -145,9 +145,9 @@ def describe_progress(image: dict[str, Any], ready: Collection[str]) -> str:
     )
 
 
-def stored_names(item: dict[str, Any]) -> dict[str, str]:
-    """Return the names of a loaded image, keyed by their normalised form."""
-    return {normalize(name): name for name in item["spec"]["names"]}
+def stored_names(item: dict[str, Any]) -> set[str]:
+    """Return the normalised names of a loaded image."""
+    return set(map(normalize, item["spec"]["names"]))
 
 
 def node_reports(item: dict[str, Any]) -> list[NodeReport]:

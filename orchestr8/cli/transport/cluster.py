@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8.cli.deps import command_deps
@@ -27,6 +27,9 @@ from orchestr8.client.resources import Catalogue, Resource, with_query
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.util.atomic_files import replace_file
 from orchestr8.util.names import host_port
+
+if TYPE_CHECKING:
+    from orchestr8.api.cluster.upgrade_gate import Feature
 
 MASTERS_PATH = "/orchestr8/v1/masters"
 _DISCOVERY_SECONDS = 600
@@ -117,6 +120,13 @@ class Cluster:
         if answered in servers:  # so that only one command, not every one, waits for a dead master's timeout
             servers.insert(0, answered)
         return ApiClient(self.access, servers, self._print_stale_heading if self._reads_stale else None)
+
+    def require_upgraded(self, feature: Feature) -> None:
+        """Raise Conflict if the master that this command talks to lacks the feature."""
+        from orchestr8.api.cluster.upgrade_gate import require_upgraded  # imported late to keep startup fast
+
+        version = self.api.get("/version")["gitVersion"].partition("+orchestr8-")[2]
+        require_upgraded(feature, {f"the master at {self.api.server}": version})
 
     def external_server(self) -> str:
         """Return the URL of a master for links, which are usually opened on another machine.

@@ -12,6 +12,8 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.operation import NOTE, TIMED_OUT
@@ -108,17 +110,18 @@ async def _find_volumes(
 
 
 async def _check_image(session: ReleaseSession, pod: Pod, name: str, ignored: list[str]) -> None:
-    """A node of version 0.3 can only tell whether the image has a VOLUME."""
+    """If the node has not listed the pod's files, refuse unless its image has no VOLUME to lose."""
     spec, node = codec.to_builtins(pod.spec), pod.spec.node_name or ""
     container = next((each for each in spec["containers"] if each["name"] == name), spec["containers"][0])
     request = Inspection(container["image"], "Never", InspectionPlace(node))
     report = (await inspect_images(session, [request])).get(request)
     declared = volume_paths(report.volumes) if isinstance(report, ImageReport) else []
     for path in sorted({*declared} - {*ignored, *mounts_by_path(container)}):
+        outdated = describe_missing_upgrade(Feature.CARRY_OVER, node_versions([session.view.get(Node, "", node)]))
         raise OperationFailed(
             f"nothing was deployed, because pod {pod.metadata.name} may have files in {path}, a VOLUME of its image "
             f"that has no claim, and node {node} cannot carry them over",
-            f"finish `orchestr8 upgrade` on that node, and deploy again. {describe_discarding(path)}",
+            f"{outdated or 'deploy again once that node responds'}. {describe_discarding(path)}",
             Conflict.code,
         )
 

@@ -14,6 +14,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
+from orchestr8.api.cluster.upgrade_gate import require_upgraded
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
@@ -28,8 +29,8 @@ from orchestr8.master.applications.following import follow_branch
 from orchestr8.master.applications.recording import check_settled, completed_request, is_unsettled, record_step
 from orchestr8.master.applications.requester import authorized_request
 from orchestr8.master.builds.permission import check_may_build
-from orchestr8.master.operations.concealment import conceal, wait_for_key
 from orchestr8.master.operations.route import operation_spec, start_operation
+from orchestr8.master.state.concealment import conceal, wait_for_key
 
 _EDIT_SECONDS = 5.0
 
@@ -66,6 +67,9 @@ async def _checked(
     """Return the request for the namespace of the path, once it is authorized and valid."""
     request = authorized_request(call, request, call.rest[0])
     check_request(request, is_built_later=is_built_later)
+    for feature in request.new_features:  # any master may become the leader that runs the release
+        masters = (await deps.masters.describe())["masters"]
+        require_upgraded(feature, {each["name"]: each.get("version") or "" for each in masters})
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
     app = request.application

@@ -10,6 +10,8 @@ import trio
 from msgspec.structs import replace
 
 from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
@@ -29,11 +31,11 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.drain.window import maintenance_settings, open_since
-from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.runner import StartedJob
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
 from orchestr8.store.view import View
@@ -154,13 +156,14 @@ class ImageFollower:
             seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
             expiry = trio.current_time() + (_AFTER_ERRORS.after(failures) if failures else seconds)
             self._answers[image.name] = expiry, failures, answer
-        modes = {update_mode({**(answer.labels or {}), **each.labels}) for each in users}
+        modes = {update_mode({**answer.labels, **each.labels}) for each in users}
         if "ignore" in modes:
             return None
         if not answer.digests:
             return replace(image, error=answer.error or "the registry has no digest")
-        if answer.labels is None:
-            return replace(image, error=f"node {tag.pod.spec.node_name} needs an upgrade to read the image's labels")
+        node = self._deps.store.view().get(Node, "", tag.pod.spec.node_name or "")
+        if outdated := describe_missing_upgrade(Feature.IMAGE_LABELS, node_versions([node])):
+            return replace(image, error=outdated)
         newest = with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
         return replace(newest, is_monitored="monitor" in modes)
 
@@ -172,7 +175,7 @@ class ImageFollower:
                 async with IMAGES_RESOLVE.open_on(self._deps.sessions, node, lookup) as stream:
                     return await stream.receive()
         except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel):
-            return TagAnswer(name=name, error=f"node {node} does not respond, or needs an upgrade")
+            return TagAnswer(name=name, error=f"node {node} does not respond")
 
     def _is_due(self, image: FollowedImage) -> bool:
         view = self._deps.store.view()

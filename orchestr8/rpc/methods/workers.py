@@ -182,7 +182,7 @@ class TagLookup(msgspec.Struct, frozen=True):
 
 
 class TagAnswer(NewestImage, frozen=True, kw_only=True):
-    labels: dict[str, str] | None = None  # those of the pod's image that control updates; a 0.3.0 worker sends none
+    labels: dict[str, str] = {}  # those of the pod's image that control updates
 
 
 IMAGES_RESOLVE = RpcStream[TagLookup, None, TagAnswer]("images.resolve", MASTERS)

@@ -20,13 +20,7 @@ import trio
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
-from orchestr8.api.storage.layout import (
-    BTRFS_FEATURE,
-    DISK_FEATURE,
-    HOST_DIRECTORY_FEATURE,
-    RESTIC_FEATURE,
-    TRASH_FEATURE,
-)
+from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
@@ -130,7 +124,7 @@ class _Volumes(FakeVolumes):
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
-        return TRASH_FEATURE, HOST_DIRECTORY_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
+        return TRASH_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
 
     async def read_image_file(self, image_root: str, path: str) -> str:
         await trio.lowlevel.checkpoint()

@@ -8,10 +8,7 @@ import re
 import trio
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
 from orchestr8.api.storage.volume import node_of
-from orchestr8.api.workloads.replicas import Deployment
-from tests.simulation.procedures import storage
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.projects import deploy
 
@@ -80,35 +77,6 @@ async def test_service_waits_for_its_directory_and_follows_its_restore(tmp_path,
         assert "cannot move to the class" in await cluster.fail(f"volume move {CLAIM} --class host-directory")
         await cluster.run("compose down -v -p shop -n default")
         assert cluster.storage.read("shop-data-dir")[0] == "upload"
-
-
-async def test_directory_gets_its_claim_once_the_nodes_are_upgraded(tmp_path, autojump_clock, monkeypatch):
-    async def old_features(volumes):
-        return tuple(each for each in await features(volumes) if each != HOST_DIRECTORY_FEATURE)
-
-    def claims():
-        return [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)]
-
-    features = storage._Volumes.features
-    monkeypatch.setattr(storage._Volumes, "features", old_features)
-    async with simulated_cluster(tmp_path) as cluster:
-        idle = {"image": cluster.push("registry.test/web:1"), "volumes": [f"{PATH}:/data"]}
-        await cluster.run("cordon w1")
-        await cluster.run(command := deploy(tmp_path, {"db": idle}))
-        await cluster.run("uncordon w1")
-        assert await running_on(cluster) == "w2" and not claims()
-        monkeypatch.undo()
-        for worker in cluster.world.workers.values():
-            await worker.kill()
-            await worker.start()
-        await cluster.run("wait node --all --for condition=Ready")
-        await cluster.wait_for(
-            "the nodes are upgraded", lambda: str(cluster.view.stored_list("Node")).count("HostDir") >= 2
-        )
-        await cluster.run("taint node w2 busy=yes:PreferNoSchedule")
-        await cluster.run(command)
-        assert claims() == [CLAIM] and node_of(cluster.storage.volume(CLAIM)) == await running_on(cluster) == "w2"
-        assert not cluster.view.get(Deployment, "default", "db").spec.template.spec.node_selector
 
 
 async def test_claim_reaches_no_further_than_a_host_path_pod(tmp_path, autojump_clock):

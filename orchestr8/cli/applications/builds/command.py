@@ -179,19 +179,16 @@ def _create_loaded_image(
     name = f"image-{image.parts[0].digest.partition(':')[2][:_DIGEST_CHARS]}"
     blobs = [{"digest": part.digest, "sizeBytes": part.size_bytes} for part in image.parts]
     before = cluster.api.get(LOADED_IMAGES)["items"]
-    # Keep the stored spelling: older nodes would treat a different spelling as a rename and remove the image.
-    stored = {normal: spelling for item in before for normal, spelling in stored_names(item).items()}
-    spellings = [stored.get(each, each) for each in names]
-    spec: dict[str, Any] = {"names": spellings, "blobs": blobs, "source": source}
+    spec: dict[str, Any] = {"names": list(names), "blobs": blobs, "source": source}
     obj = {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": {"name": name}, "spec": spec}
     if any(item["metadata"]["name"] == name for item in before):
-        change = {"spec": {"names": spellings, "source": source}}
+        change = {"spec": {"names": list(names), "source": source}}
         cluster.api.request("PATCH", f"{LOADED_IMAGES}/{name}", change, content_type=MERGE)
     else:
         with contextlib.suppress(AlreadyExists):  # an earlier request created it, but the response was lost
             cluster.api.request("POST", LOADED_IMAGES, obj)
     for item in before:
-        if item["metadata"]["name"] != name and stored_names(item).keys() & set(names):
+        if item["metadata"]["name"] != name and stored_names(item) & set(names):
             with contextlib.suppress(NotFound):
                 cluster.api.request("DELETE", f"{LOADED_IMAGES}/{item['metadata']['name']}")
     return name, next((node_reports(item) for item in before if item["metadata"]["name"] == name), [])

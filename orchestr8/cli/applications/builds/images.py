@@ -204,9 +204,7 @@ class ImageBuild:
         return build_inputs_digest(
             self._context.digest(),
             self._context.dockerfile,
-            base_digests=[
-                each["spec"]["blobs"][0]["digest"] for each in self._loaded if bases & set(stored_names(each))
-            ],
+            base_digests=[each["spec"]["blobs"][0]["digest"] for each in self._loaded if bases & stored_names(each)],
             args=self._request.args,
             target=self._request.target,
             architecture=self._architecture,

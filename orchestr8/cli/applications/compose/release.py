@@ -19,7 +19,7 @@ from orchestr8.cli.applications.builds.images import ImageBuild
 from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.operations.progress import operation_path, run_with_progress
-from orchestr8.cli.objects.operations.releases import find_releasing_master, unfinished_releases
+from orchestr8.cli.objects.operations.releases import unfinished_releases
 from orchestr8.cli.objects.workloads.compose_project import CLAIM, ProjectObjects
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
@@ -48,7 +48,6 @@ def project_release(
             recorded=RecordedBinds.of(objects.of_kinds(*WORKLOAD_KINDS, CLAIM)),
         )
     bundle = pack(project, sources)
-    find_releasing_master(cluster)
     return ReleaseRequest(
         application=DeployOptions(name=object_name(project.name), image="", namespace=cluster.namespace),
         project=ProjectRequest(name=project.name, bundle=bundle, **fields),

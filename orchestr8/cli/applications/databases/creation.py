@@ -15,7 +15,6 @@ from orchestr8.cli.applications.app_releases import preview_release, run_release
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_asking_about_data
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.operations.releases import find_releasing_master
 from orchestr8.cli.objects.writing import ensure_namespace, read_objects, reference
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
@@ -32,7 +31,6 @@ def create_database(
     name, engine = database.name, ENGINES[database.engine]
     options = DeployOptions(name=name, namespace=cluster.namespace, image="")
     request = ReleaseRequest(application=options, database=database, timeout_seconds=wait_seconds)
-    find_releasing_master(cluster)
     if sender.is_dry:
         preview = preview_release(
             cluster, replace(request, deleted_data="ignore" if deleted_data == IGNORE else "warn")

@@ -27,7 +27,6 @@ from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import store_arguments
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.create.new_objects import container_name_for
-from orchestr8.cli.objects.operations.releases import find_releasing_master
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication, find_application
 from orchestr8.cli.objects.writing import ensure_namespace, read_objects, reference
 from orchestr8.cli.output import printing
@@ -87,7 +86,6 @@ def deploy_application(
     """Release the image that ``source`` builds, or else the application's image. Without either, ``release`` builds."""
     app = request.application
     _check_options(request)
-    find_releasing_master(cluster)
     deployment = read_objects(cluster, {"Deployment": app.name}).get("Deployment")
     if deployment and deployment["metadata"].get("labels", {}).get(APPLICATION_LABEL) != app.name:
         deployment = None

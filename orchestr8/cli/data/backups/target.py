@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from orchestr8.api.cluster.upgrade_gate import Feature
 from orchestr8.cli.data.backups.operations import run_operation
 from orchestr8.cli.data.volumes.common import claim_path
 from orchestr8.cli.objects.files import read_text
@@ -58,7 +59,8 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
 
     address = normalize_address(address)
     params: dict[str, Any] = {"address": address, "secret": secret, "namespace": cluster.namespace}
-    if take_over:  # 0.3.0 masters reject the field
+    if take_over:
+        cluster.require_upgraded(Feature.TARGET_TAKEOVER)
         params["takeOver"] = True
     done = run_operation(cluster, f"{_PATH}/set", params)
     echo(f"backup target set to {address}")

@@ -7,41 +7,18 @@ from urllib.parse import quote
 
 import msgspec
 
-from orchestr8 import __version__
 from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
 from orchestr8.applications.objects import Document
 from orchestr8.applications.release_request import ReleaseResult
 from orchestr8.cli.objects.operations.progress import operation_path, run_with_progress
 from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.objects.site import site_summary, warn_about_closed_ports
-from orchestr8.cli.output.failures import NOT_FOUND, UNREACHABLE, Failure
+from orchestr8.cli.output.failures import NOT_FOUND, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
 
 RELEASES_PATH = "/orchestr8/v1/app-releases"
-_MAX_MASTERS = 7
-
-
-def find_releasing_master(cluster: Cluster) -> None:
-    """Switch to a master that can run releases. Raises Failure if all are too old, or OlderMasters if the leader is."""
-    tried: set[str] = set()
-    while cluster.api.server not in tried and len(tried) < _MAX_MASTERS:
-        tried.add(cluster.api.server)
-        try:
-            if cluster.api.get(f"{RELEASES_PATH}/{quote(cluster.namespace)}?plans=true").get("plans"):
-                return
-        except (NotFound, Forbidden) as error:
-            # An earlier master denies unknown paths.
-            if isinstance(error, Forbidden) and RELEASES_PATH not in error.message:
-                raise
-        cluster.api.next_server()
-    raise Failure(
-        f"nothing was deployed, because no master at {', '.join(sorted(tried))} has been upgraded to {__version__} yet",
-        "upgrade the masters with `orchestr8 upgrade FILE`, or wait for a running upgrade with `orchestr8 upgrade`. "
-        "Until then, the masters' own version of the command works",
-        UNREACHABLE,
-    )
 
 
 def print_release(cluster: Cluster, name: str) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import node_versions
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
-from orchestr8.api.storage.layout import HOST_DIRECTORY_FEATURE
 from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
@@ -43,16 +43,15 @@ def check_origin(options: DeployOptions, live: _Live, ingress: str) -> None:
 
 
 def bind_nodes(view: View, namespace: str, project: str) -> BindNodes:
-    """Directories stay plain hostPath volumes until an upgrade has reached the nodes."""
     nodes, running = view.list(Node), dict[str, list[str]]()
     for pod in view.list(Pod, namespace):
         if pod.metadata.labels.get(PROJECT_LABEL) == label_value(project) and pod.spec.node_name:
             is_current = not pod.has_finished and pod.metadata.deletion_timestamp is None
             for source in filter(None, (each.host_path for each in pod.spec.volumes if is_current)):
                 running.setdefault(source.path, []).append(pod.spec.node_name)
-    is_upgraded = all(HOST_DIRECTORY_FEATURE in each.status.declared_features for each in nodes if each.is_ready)
     return BindNodes(
-        support_directories=is_upgraded and is_host_class(view.get(StorageClass, "", HOST_CLASS)),
+        support_directories=is_host_class(view.get(StorageClass, "", HOST_CLASS)),
+        versions=node_versions(each for each in nodes if each.is_ready),
         names={hostname_of(each): each.metadata.name for each in nodes},
         running=running,
     )

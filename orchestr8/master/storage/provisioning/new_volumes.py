@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.defaults import apply_defaults
@@ -51,10 +52,10 @@ def choose_node(
     features = rules.required_features(claim, storage_class)
     allowed = [each for each in nodes if rules.allows_node(storage_class, each)]
     capable = [each for each in allowed if features <= set(each.status.declared_features)]
+    if layout.host_directory and (why := describe_missing_upgrade(Feature.HOST_DIRECTORIES, node_versions(allowed))):
+        return why
     if allowed and not capable:
         subject = f"node {only_name} cannot" if only_name else "no node can"
-        if layout.host_directory is not None:
-            return f"{subject} use a directory as a volume: finish the upgrade with `orchestr8 upgrade`"
         if any(layout.features <= set(each.status.declared_features) for each in allowed):
             return f"{subject} replicate volumes: that needs DRBD 8.4; see `orchestr8 doctor`"
         if layout.fs_type == BTRFS and any(DISK_FEATURE in each.status.declared_features for each in allowed):

@@ -8,6 +8,7 @@ from typing import TypeVar
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.host_paths import overlap
@@ -17,14 +18,7 @@ from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import host_directory_of
-from orchestr8.api.storage.layout import (
-    BTRFS,
-    HOST_DIRECTORY_FEATURE,
-    RESTIC_FEATURE,
-    VolumeLayout,
-    layout_of,
-    with_outdated_layout_nodes,
-)
+from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of, with_outdated_layout_nodes
 from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
 from orchestr8.api.storage.replication import (
     REPLICATION_FEATURE,
@@ -214,8 +208,8 @@ def _node_problem(
         return f"node {name} cannot read backups: install restic 0.18 or newer on it"
     if NFS_FEATURE in missing:
         return f"node {name} cannot manage NFS volumes, because it runs in an unprivileged container"
-    if HOST_DIRECTORY_FEATURE in missing:
-        return f"node {name} cannot use a directory as a volume: upgrade it"
+    if layout.host_directory and (why := describe_missing_upgrade(Feature.HOST_DIRECTORIES, node_versions([node]))):
+        return why
     if missing == {REPLICATION_FEATURE}:
         return describe_missing_drbd(node)
     if missing:

@@ -33,12 +33,7 @@ from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.csi_volume import CSI_FEATURE
 from orchestr8.api.storage.volume import VOLUMES_PATH
-from orchestr8.api.well_known import (
-    ARCHITECTURE_LABEL,
-    DRIVER_PROBLEM_CONDITION,
-    HOSTNAME_LABEL,
-    OS_LABEL,
-)
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, DRIVER_PROBLEM_CONDITION, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import yaml
 
-from orchestr8.cli.objects.operations.releases import find_releasing_master
-from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import Forbidden
 from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.cli.fixtures import Cli
@@ -99,26 +96,3 @@ def test_operation_does_not_reveal_the_request(admin: Cli) -> None:
     release(admin, "default", {"secretEnv": {"PASSWORD": "hunter2"}}, timeoutSeconds=0)
     stored = admin.ok("get operations -n default -o json")
     assert '"deployment/web"' in stored and "hunter2" not in stored and "PASSWORD" not in stored
-
-
-@pytest.mark.parametrize(
-    "refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"'), None]
-)
-def test_masters_of_an_earlier_release_are_skipped(refusal: Exception | None) -> None:
-    def connect(*servers: str) -> SimpleNamespace:
-        def get(path: str) -> dict:
-            if api.server != "new" and refusal is not None:
-                raise refusal
-            return {"plans": True} if api.server == "new" else {}  # as version 0.2 responds
-
-        def next_server() -> None:
-            api.server = servers[(servers.index(api.server) + 1) % len(servers)]
-
-        api = SimpleNamespace(server=servers[0], get=get, next_server=next_server)
-        return SimpleNamespace(api=api, namespace="a")
-
-    find_releasing_master(mixed := connect("old", "new"))
-    assert mixed.api.server == "new"
-    with pytest.raises(Failure, match="nothing was deployed") as raised:
-        find_releasing_master(connect("old", "older"))
-    assert "orchestr8 upgrade" in raised.value.hint

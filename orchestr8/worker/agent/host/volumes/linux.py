@@ -17,13 +17,7 @@ import trio
 
 from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.host_directory import HostDirectory
-from orchestr8.api.storage.layout import (
-    HOST_DIRECTORY_FEATURE,
-    RESTIC_FEATURE,
-    TRASH_FEATURE,
-    WAL_FEATURE,
-    VolumeLayout,
-)
+from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, WAL_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
@@ -165,7 +159,6 @@ class LinuxVolumes:
         disk = await trio.to_thread.run_sync(disk_features) if can_mount else frozenset()
         return (
             TRASH_FEATURE,
-            HOST_DIRECTORY_FEATURE,
             *([NFS_FEATURE] if can_mount else []),
             *([RESTIC_FEATURE, WAL_FEATURE] if installed_restic() else []),
             *sorted(disk),

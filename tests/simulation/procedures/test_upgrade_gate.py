@@ -1,0 +1,56 @@
+"""A feature that a host of the previous release lacks is refused, changes nothing, and works after its upgrade."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, node_versions
+from orchestr8.api.storage.volume import PersistentVolumeClaim
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.release.manifest import UPGRADES_FROM, is_older
+from orchestr8.version import VERSION
+from tests.simulation.procedures.test_binds import CLAIM, PATH, deploy, service, simulated_cluster
+
+
+async def restart_with(cluster, name, version):
+    worker = cluster.world.workers[name]
+    await worker.kill()
+    worker.version = version
+    await worker.start()
+    await cluster.wait_for(version, lambda: node_versions(cluster.view.list(Node))[name] == version)
+    await cluster.run("wait node --all --for condition=Ready")
+
+
+@pytest.mark.parametrize("feature", Feature)
+def test_the_gate_has_only_the_features_of_this_version(feature):
+    assert is_older(UPGRADES_FROM, feature.since) and not is_older(VERSION, feature.since)
+
+
+async def test_a_directory_needs_upgraded_nodes(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await restart_with(cluster, "w2", UPGRADES_FROM)
+        await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 -n default")
+        command = deploy(tmp_path, {"db": service(cluster, PATH)})
+        assert "w2 must run 0.4.0 or later to use a directory as a volume" in await cluster.fail(command, 4)
+        assert [each.metadata.name for each in cluster.view.list(Deployment, "default")] == ["blog"]
+        await restart_with(cluster, "w2", VERSION)
+        await cluster.run(command)
+        assert [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)] == [CLAIM]
+
+
+@pytest.mark.parametrize("option", ["--again", "--ephemeral-path /cache"])
+async def test_new_options_need_upgraded_masters(tmp_path, autojump_clock, monkeypatch, option):
+    async with simulated_cluster(tmp_path) as cluster:
+        command = f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 -n default"
+        refusal = f"must run 0.4.0 or later to release with {option.split()[0]}"
+        with monkeypatch.context() as patched:
+            patched.setattr("orchestr8.master.apiserver.discovery.__version__", UPGRADES_FROM)
+            assert refusal in (printed := await cluster.fail(f"{command} {option}", 4)) and "the master at" in printed
+        with monkeypatch.context() as patched:
+            for store in cluster.world.stores():
+                patched.setitem(store._transport.versions, "m1", UPGRADES_FROM)
+            assert f"m1 {refusal}" in await cluster.fail(f"{command} {option}", 4)
+            assert not cluster.view.list(Deployment, "default")
+            await cluster.run(command)
+        await cluster.run(f"{command} {option}")
