@@ -222,8 +222,8 @@ class Operation(msgspec.Struct, frozen=True):
 
     @property
     def stopped_deployment(self) -> str:
-        """Return the Deployment that a release scales to zero, or "". Version 0.2 names it only in the target."""
-        return (self.status.main_workload or self.spec.target.rpartition("/")[2]) if self.status.stops_target else ""
+        """Return the Deployment that a release scales to zero, or ""."""
+        return self.status.main_workload if self.status.stops_target else ""
 
     @property
     def is_automatic(self) -> bool:

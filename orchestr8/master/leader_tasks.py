@@ -29,6 +29,7 @@ from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE,
 from orchestr8.master.drain.maintenance import MAINTENANCE_JOBS
 from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.ingress.outages import outage_jobs
+from orchestr8.master.migrations.runner import keep_migrated
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
@@ -94,6 +95,7 @@ def leader_tasks(
             def start_queued(job: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
                 nursery.start_soon(_run_queued, deps, job, *arguments)
 
+            await nursery.start(keep_migrated, leadership, store, context.names)
             if context.web is not None:
                 start_queued(run_issuer, leadership, store, context.clock, context.names, context.web)
             extensions = ExtensionClient(deps)

@@ -49,6 +49,7 @@ from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
+from orchestr8.master.migrations.runner import migrate
 from orchestr8.master.nodes.host_probes import is_worker_listening
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import pod_certificate_service
@@ -84,6 +85,7 @@ from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.upgrade.older_hosts import refuse_unsupported_trial
 from orchestr8.master.whatif.restarts import check_restart
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
@@ -104,7 +106,7 @@ from orchestr8.supervise import Lifetime
 from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import MASTER
 from orchestr8.util.clock import Clock
-from orchestr8.util.names import host_port, system_name_generator
+from orchestr8.util.names import NameGenerator, host_port, system_name_generator
 from orchestr8.util.wakeup import next_tick
 
 _QUORUM_WAIT_SECONDS = 10.0  # how long readiness waits for a quorum; the first master must not wait forever
@@ -297,6 +299,8 @@ async def serve_master(
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)
             nursery.start_soon(masters.follow, nodes.set_members)
+            if context.inbox is not None:
+                await refuse_unsupported_trial(store, context.inbox)
             nursery.start_soon(run_scheduler, store, context.clock, context.names, admission.admit)
             nursery.start_soon(store.while_leading, leader_tasks(settings, context, keeper, store, nodes, deps))
             api_stopped = trio.Event()
@@ -307,7 +311,7 @@ async def serve_master(
                 api_stopped.set()
 
             await nursery.start(run_api)
-            nursery.start_soon(_report_readiness, store, lifetime)
+            nursery.start_soon(_report_readiness, store, context.names, lifetime)
             await lifetime.stopping.wait()
             await store.transfer_leadership()
             api_stopping.set()
@@ -417,10 +421,11 @@ def _api_deps(
     )
 
 
-async def _report_readiness(store: ReplicatedStore, lifetime: Lifetime) -> None:
+async def _report_readiness(store: ReplicatedStore, names: NameGenerator, lifetime: Lifetime) -> None:
     """Report readiness once this master has caught up with all acknowledged writes, or if there is no quorum."""
     with trio.move_on_after(_QUORUM_WAIT_SECONDS), contextlib.suppress(Unavailable):
         await store.read_barrier()
+        await migrate(store, store.propose, names)  # during an upgrade, the leader is the last to know the migrations
     line = report.one_line(store.status(), store.view())
     lifetime.ready(line)
     while True:

@@ -88,6 +88,11 @@ AREAS = {
         "integration/master/ingress simulation/combinations cluster/ingress cluster/test_traffic.py",
         "main_job",
     ),
+    "migrations": Area(
+        "master/migrations",
+        "install simulation/cluster/test_upgrade.py simulation/cluster/test_migrations.py cluster/test_backups.py "
+        "integration/cli/data",
+    ),
     "certificates": Area("master/ingress/acme cli/access/certificates", "install/test_dns_certificates.py"),
     "releases": Area(
         "master/applications cli/applications/*.py cli/applications/deploy cli/applications/rollouts",

@@ -45,7 +45,9 @@ class DeadName(NamedTuple):
 def dead_names(path: Path) -> list[DeadName]:
     """Return the dead references in a Markdown file, or in the comments and docstrings of a Python file."""
     text = path.read_text()
-    if path.suffix == ".md":
+    if path.name == "CHANGELOG.md":  # it names what was removed
+        dead = list(_dead_links(path, text))
+    elif path.suffix == ".md":
         dead = [*_dead_links(path, text), *_dead_in(_LINK.sub("]", text))]
     else:
         dead = list(_dead_in(text))

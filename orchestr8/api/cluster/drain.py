@@ -56,7 +56,7 @@ class DrainParameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknow
 class DrainRules:
     """The options of a drain. ``data_option`` is the flag that sets ``delete_emptydir_data``.
 
-    ``by_node`` means that the node drains itself. It then cannot read DaemonSets, or pods that have left it.
+    ``by_node`` means that the node drains itself. It then cannot read DaemonSets.
     """
 
     force: bool = False
@@ -174,11 +174,11 @@ def eviction_document(pod: PodDocument, options: dict[str, Any], *, ignore_repli
     return {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata, "deleteOptions": options}
 
 
-def describe_termination(pod: PodDocument, zone: dt.tzinfo | None = None) -> str:
-    """Describe what a terminating pod is waiting for. Without a ``zone``, the time is local."""
+def describe_termination(pod: PodDocument) -> str:
+    """Describe what a terminating pod is waiting for."""
     metadata = pod["metadata"]
     if finalizers := metadata.get("finalizers"):
         return f"terminating, waiting for finalizers: {', '.join(finalizers)}"
     if deadline := metadata.get("deletionTimestamp"):
-        return f"terminating, will be killed at {dt.datetime.fromisoformat(deadline).astimezone(zone):%X %Z}"
+        return f"terminating, will be killed at {dt.datetime.fromisoformat(deadline).astimezone(dt.UTC):%X %Z}"
     return "terminating"

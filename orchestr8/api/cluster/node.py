@@ -48,7 +48,7 @@ class NodeSpec(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def pod_ranges(self) -> tuple[str, ...]:
-        """Return the node's pod CIDRs, one per IP family. Older nodes only have podCIDR."""
+        """Return the node's pod CIDRs, one per IP family. As in Kubernetes, a Node may have only podCIDR."""
         return self.pod_cidrs or tuple(filter(None, (self.pod_cidr,)))
 
 

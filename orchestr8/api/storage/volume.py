@@ -30,7 +30,6 @@ DIRECTORY_CREATED = "orchestr8.io/made"
 BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or restored: the deadline and the reason
 # Annotation of a moved or restored volume: the nodes, separated by commas, that still have to trash their old copy.
 STALE_ON = "orchestr8.io/stale-on"
-LEFT_ON = "orchestr8.io/left-on"  # what earlier releases stored instead, for a single node
 # Volume annotation, "NODE=REASON,...": the reason for the trash entry of a node's old copy, unless the data was moved.
 OLD_COPIES = "orchestr8.io/old-copies"
 DISCARDED = "discarded"  # the reason for a second copy that is no longer needed
@@ -170,8 +169,7 @@ def is_locally_provisioned(volume: PersistentVolume) -> bool:
 
 def stale_nodes(volume: PersistentVolume) -> frozenset[str]:
     """Return the names of the nodes that may still have an outdated copy of the volume."""
-    annotations = volume.metadata.annotations
-    return frozenset({*annotations.get(STALE_ON, "").split(","), annotations.get(LEFT_ON, "")} - {""})
+    return frozenset(volume.metadata.annotations.get(STALE_ON, "").split(",")) - {""}
 
 
 def old_copy_reasons(volume: PersistentVolume) -> dict[str, str]:
@@ -189,7 +187,7 @@ def with_stale_nodes(volume: PersistentVolume, nodes: frozenset[str], reason: st
         STALE_ON: ",".join(sorted(nodes)),
         OLD_COPIES: ",".join(f"{node}={each}" for node, each in sorted(reasons.items()) if each),
     }
-    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in (*values, LEFT_ON)}
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in values}
     return with_metadata(volume, annotations=annotations | {key: value for key, value in values.items() if value})
 
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from orchestr8.compose.from_docker.traefik_config import RULE_SYNTAX, USUAL_ENTRY_POINTS, below, groups, is_true, items
+from orchestr8.compose.from_docker.traefik_config import RULE_SYNTAX, below, groups, is_true, items
 from orchestr8.compose.from_docker.traefik_rules import RequestSet, parse_rule
 from orchestr8.compose.from_docker.traefik_setup import MIDDLEWARES, ROUTERS, SERVICES
 from orchestr8.compose.objects import Notes
@@ -74,12 +74,6 @@ class RouterReader:
     def __init__(self, settings: Mapping[str, str], defined: Mapping[str, str]) -> None:
         self._defined, self._allows_lists = defined, settings.get(RULE_SYNTAX, "v2") == "v2"
         self._entry_points = groups(settings, "entrypoints.")
-        if not any("address" in each for each in self._entry_points.values()):
-            # Release 0.2.0 did not read Traefik's configuration file, so its stored setups can lack the entry points.
-            self._entry_points = {
-                name: {"address": f":{port}", "http.tls": str(port == HTTPS)} | self._entry_points.get(name, {})
-                for name, port in USUAL_ENTRY_POINTS.items()
-            }
 
     def redirections(self, notes: Notes) -> Iterator[Router]:
         """Yield the routers that Traefik creates for entry points that redirect."""
@@ -176,12 +170,7 @@ class RouterReader:
 
     def _port(self, entry_point: str) -> int:
         """Return the port of Ingress that replaces an entry point, or 0."""
-        match = re.fullmatch(
-            r"(?:0\.0\.0\.0)?:(\d+)(?:/tcp)?", self._entry_points.get(entry_point, {}).get("address", "")
-        )
-        # The setups of release 0.2.0 have the port inside the container, such as 8443 for 443.
-        port = int(match[1]) if match else 0
-        return port if port in (0, HTTP, HTTPS) else USUAL_ENTRY_POINTS.get(entry_point, 0)
+        return {":80": HTTP, ":443": HTTPS}.get(self._entry_points.get(entry_point, {}).get("address", ""), 0)
 
     def _listeners(self, router: Mapping[str, str]) -> Iterator[tuple[int, dict[str, str]]]:
         """Yield the port and HTTP options of each entry point on which browsers can reach the router."""

@@ -13,16 +13,10 @@ from orchestr8.store.command import ABSENT, Compare, Key
 from orchestr8.store.view import View
 
 
-def credential_issued_after(operation: Operation) -> int:
-    """Earlier releases do not record this time, so any revocation since the request applies to their operations."""
-    recorded = operation.status.credential_issued_after
-    return int(operation.obj.metadata.created_seconds) - 1 if recorded is None else recorded
-
-
 def is_requester_revoked(view: View, operation: Operation) -> bool:
     record = view.derived(frozenset({trust_record.KEY.kind}), trust_record.read)
     revoked_at = record.revoked.get(operation.status.requester.user)
-    return revoked_at is not None and revoked_at > credential_issued_after(operation)
+    return revoked_at is not None and revoked_at > (operation.status.credential_issued_after or 0)
 
 
 def describe_lost_access(view: View, operation: Operation) -> str:

@@ -29,7 +29,6 @@ from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.updates import ImageFollower
-from orchestr8.master.operations.concealment import conceal
 from orchestr8.master.operations.objects import predates_restore
 from orchestr8.master.operations.requested import is_transient
 from orchestr8.master.operations.route import cancel_step, new_operation, operation_spec
@@ -38,6 +37,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources.branches import combined_step
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.master.state.concealment import conceal
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
 

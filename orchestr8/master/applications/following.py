@@ -25,12 +25,12 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.request import check_may_clone
-from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import FollowedApplication, Source
 from orchestr8.master.sources.release_history import with_outcomes
 from orchestr8.master.sources.route import store_source
 from orchestr8.master.sources.spec import SourceSpec, check_branch_pattern, checked_spec, without_user_name
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.view import View
 
 _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history

@@ -48,12 +48,12 @@ from orchestr8.applications.rehearsal_options import recorded_rehearsal
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
 from orchestr8.compose.objects import claims_in, ingress_name
 from orchestr8.master.access.operation_requests import operations_in
-from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.state.concealment import reveal
 from orchestr8.master.volume_rules.unprotected import unprotected_among
 
 

@@ -16,9 +16,9 @@ from orchestr8.errors import Conflict
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import is_defined
-from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.view import View
 
 

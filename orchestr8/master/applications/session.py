@@ -17,11 +17,11 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
-from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.sources.release_history import KEPT_CAUSE
 from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.concealment import reveal
 from orchestr8.problems import CrashLog
 from orchestr8.util.log_excerpt import EXCERPT_READ_BYTES
 

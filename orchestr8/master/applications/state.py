@@ -5,8 +5,6 @@ from __future__ import annotations
 import datetime as dt
 import enum
 
-import msgspec
-
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey
@@ -14,7 +12,7 @@ from orchestr8.applications.procfile_options import ProcfileOptions
 from orchestr8.applications.restore_point import PlannedRestorePoint
 from orchestr8.master.applications.planners.base import PlannerInputs
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
@@ -58,7 +56,7 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
     stops_pods: bool
     was_available: bool
     is_new_site: bool
-    planned_at: dt.datetime | None = None  # earlier releases did not store it
+    planned_at: dt.datetime
     breaks_previous: bool = False
     has_restore_point: bool = False
     kept_image: str = ""
@@ -73,21 +71,12 @@ class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
 
 def load_state(session: ReleaseSession) -> ReleaseState:
     """Also give the session's request a commit's Procfile options and a kept image, which it was stored without."""
-    state, key = reveal(session.view, session.run.state(str), ReleaseState), ("Deployment", session.name)
+    state = reveal(session.view, session.run.state(str), ReleaseState)
     if state.procfile is not None:
         session.request = state.procfile.add_to(session.request)
     if state.kept_image:
         session.keep_image(state.kept_image)
-    if state.main or state.project or state.databases:
-        return state
-    return msgspec.structs.replace(  # a leader of version 0.2 has stored it
-        state,
-        main=session.name,
-        ingress=session.name,
-        hosts=HostChange.of(session.request.application),
-        restarted=[key] if state.changes_pods else [],
-        restore_point=PlannedRestorePoint(key, state.image) if state.runs_command else None,
-    )
+    return state
 
 
 async def store_state(session: ReleaseSession, state: ReleaseState) -> None:

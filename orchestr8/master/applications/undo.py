@@ -81,9 +81,8 @@ async def repair_command(session: ReleaseSession, state: ReleaseState) -> str:
     if not claims:
         return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fix"
     listed, _ = await list_snapshots(session.deps, claims, _LIST_SECONDS)
-    since = state.planned_at or session.deps.clock.now()
     snapshots = notes.with_notes(each for found in listed.values() for each in found)
-    own = (each for each in snapshots if each.note["workload"] == name and notes.taken_at(each) >= since)
+    own = (each for each in snapshots if each.note["workload"] == name and notes.taken_at(each) >= state.planned_at)
     point = f"--to-point {first.id}" if (first := min(own, key=notes.taken_at, default=None)) else "--with-data"
     return f"orchestr8 rollback {name} -n {session.namespace} {point}  # discards the writes since the release began"
 

@@ -17,10 +17,10 @@ from orchestr8.master.applications.state import ReleaseState, store_state
 from orchestr8.master.applications.undo import repair_command
 from orchestr8.master.ingress.traffic.error_rate import earlier_share, has_risen
 from orchestr8.master.ingress.traffic.gathering import gather_traffic, proxy_nodes, sites_params
-from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.operations.route import new_operation
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.util.clock import past_time
 
 _POLL_SECONDS, _READ_SECONDS = 10.0, 5.0

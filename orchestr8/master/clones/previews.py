@@ -28,7 +28,6 @@ from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
 from orchestr8.master.clones.host_names import first_own_host
 from orchestr8.master.clones.record import PreviewOf, find_copy
 from orchestr8.master.clones.request import CLONE, CloneParameters
-from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.runner import LeaderJob, StartedJob
@@ -38,6 +37,7 @@ from orchestr8.master.sources.branches import GitCheckout, combined_step, commit
 from orchestr8.master.sources.followed import is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import BranchPreview, Source
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.concealment import reveal
 from orchestr8.master.storage.snapshots.sources import volume_of_claim
 from orchestr8.store.view import View
 

@@ -23,12 +23,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.clones import record
 from orchestr8.master.clones.operation import already_exists
-from orchestr8.master.clones.request import (
-    CLONE,
-    NamespaceCloneRequest,
-    check_may_clone,
-    describe_needed_role,
-)
+from orchestr8.master.clones.request import CLONE, NamespaceCloneRequest, check_may_clone, describe_needed_role
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep

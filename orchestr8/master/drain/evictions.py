@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -41,7 +40,7 @@ class _Eviction:
     blocked_by: str = ""
 
     def describe(self) -> str:
-        return f"{pod_label(self.pod)} ({self.blocked_by or describe_termination(self.pod, dt.UTC)})"
+        return f"{pod_label(self.pod)} ({self.blocked_by or describe_termination(self.pod)})"
 
 
 async def remove_pods(session: DrainSession, node: str) -> None:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import Any
 
 import msgspec
 import trio
@@ -111,11 +110,7 @@ def _decode(record: ConfigMap | None) -> _Ownership | None:
     if record is None:
         return None
     try:
-        fields = msgspec.json.decode(record.data.get(_FIELD, ""), type=dict[str, Any])
-        if isinstance(owner := fields.get("owner"), dict):
-            # Earlier releases stored no time. The earliest possible one misses no revocation.
-            owner.setdefault("since", record.metadata.creation_timestamp)
-        return msgspec.convert(fields, _Ownership)
+        return msgspec.json.decode(record.data.get(_FIELD, ""), type=_Ownership)
     except msgspec.MsgspecError:
         return None
 

@@ -119,5 +119,4 @@ def _builds_on(view: View, nodes: Iterable[str]) -> Iterator[Demand]:
 
 
 def is_holder(operation: Operation) -> bool:
-    """Earlier releases stored committed operations without their uses."""
-    return not operation.is_finished and (operation.status.uses is not None or operation.status.committed)
+    return not operation.is_finished and operation.status.uses is not None

@@ -30,7 +30,7 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import object_names
 from orchestr8.compose.objects import PROJECT_LABEL, object_name
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.operations.concealment import reveal
+from orchestr8.master.state.concealment import reveal
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.view import View

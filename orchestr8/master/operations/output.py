@@ -12,7 +12,7 @@ from orchestr8.api.operation import BUILD_LOG, NOTE, POD_LOG, RESTRICTED, Operat
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_allowed
-from orchestr8.master.operations.concealment import conceal, reveal
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.view import View
 
 _LINE_CHARS, _LINE_OVERHEAD_CHARS = 4_096, 20

@@ -44,7 +44,6 @@ from orchestr8.errors import Cause, Conflict, Forbidden, Orchestr8Error, Outcome
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.lost_requesters import (
     access_unchanged_step,
-    credential_issued_after,
     describe_lost_access,
     is_cancelled,
     is_requester_revoked,
@@ -155,7 +154,7 @@ class OperationRun:
         A revocation removes the user's role bindings, without which an undo would leave the application stopped. The
         cluster therefore undoes a revoked user's operation in its own name.
         """
-        stored, issued_after = self.operation.status.requester, credential_issued_after(self.operation)
+        stored, issued_after = self.operation.status.requester, self.operation.status.credential_issued_after or 0
         user = Identity(stored.user, stored.groups, stored.uid, issued_after=issued_after)
         extra = {ACTING_OPERATION: (self.operation.name,)}
         if self.operation.status.phase == UNDOING:

@@ -26,7 +26,6 @@ from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.validation.metadata import template_problem
-from orchestr8.applications.databases.start_scripts import with_present_script
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access import service_accounts
 from orchestr8.master.policy import host_directories, nfs_exports
@@ -43,7 +42,6 @@ _ADDED_TO_TEMPLATE_BYTES = 2_048  # a pod also has an owner, a token volume and 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
     """Return the pod with the defaults from its account, namespace and classes. Check ``rejection_reason`` first."""
-    pod = with_present_script(pod) if "orchestr8.io/database" in pod.metadata.labels else pod
     pod = limit_ranges.with_defaults(with_service_account(pod, view), view)
     pod = change(pod, spec=with_default_tolerations(pod.spec, eviction_seconds))
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)

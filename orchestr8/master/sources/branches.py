@@ -20,7 +20,6 @@ from orchestr8.errors import Expired, Orchestr8Error, TooManyRequests
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import deployment_operations
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.operations.concealment import conceal, reveal
 from orchestr8.master.operations.route import cancel_step, new_operation, operation_spec
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources import record
@@ -30,6 +29,7 @@ from orchestr8.master.sources.record import Source, SourceFailure
 from orchestr8.master.sources.release_history import with_outcomes, with_release
 from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 

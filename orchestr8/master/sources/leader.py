@@ -12,7 +12,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.error_boundary import ErrorBoundary, raising
-from orchestr8.errors import Conflict, Expired, Orchestr8Error
+from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.record_changes import wait_records_changed
@@ -25,11 +25,9 @@ from orchestr8.master.sources.sealed_errors import with_sealed_error
 from orchestr8.master.sources.turns import ShareTurn, SyncTurns
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
-from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.retries import Backoff
 
-_NAMESPACES = Key("Namespace", "", "")
 _SEE_LOG = "journalctl -u orchestr8-master  # on the leader"
 
 
@@ -65,7 +63,6 @@ async def run_sources(
                         await task.woken.wait()
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_delete_orphans, leadership, deps)
         nursery.start_soon(record_outcomes, _fenced(leadership, deps))
         while True:
             view = deps.store.view()
@@ -82,21 +79,6 @@ async def run_sources(
                 elif _is_sync_requested(source):
                     tasks[source.id].woken.set()
             await wait_records_changed(deps.store, view.revision, SOURCE_PREFIX)
-
-
-async def _delete_orphans(leadership: TransactionProposer, deps: ApiDeps) -> None:
-    """Delete the sources of deleted namespaces. The garbage collector misses those stored without an owner."""
-    while True:
-        view = deps.store.view()
-        for stored in filter(None, (view.stored(*key) for key in record.orphaned_keys(view))):
-            with contextlib.suppress(Orchestr8Error):  # the source stays hidden, and a later change retries
-                unchanged = Compare(stored.key, stored.revision)
-                await leadership.propose(Txn(deps.names.uid(), (unchanged,), (Delete(stored.key),)))
-        with contextlib.suppress(Expired):
-            async with deps.store.watch(view.revision, _NAMESPACES) as changes:
-                async for batch in changes:
-                    if any(each.key.kind == _NAMESPACES.kind for each in batch):
-                        break
 
 
 def _fenced(leadership: TransactionProposer, deps: ApiDeps) -> ApiDeps:
@@ -168,7 +150,7 @@ class _Runner:
         """Write the status if it has changed. Retry on conflict, since a sync request may update the record too."""
         while (source := self._current()) is not None:
             status = change(source.status)
-            if status == source.status and record.is_owned(self._deps.store.view(), source):
+            if status == source.status:
                 return
             changed = msgspec.structs.replace(source, status=status)
             with contextlib.suppress(Conflict):

@@ -57,7 +57,7 @@ def entries_before_apply(live: Document, manager: str, claimed: Fields, *, is_au
     merged = own or ([] if is_shared else list(filter(is_predecessor, entries)))
     if not merged:
         return entries
-    owned = reduce(union, (_as_data(each) if live["kind"] == "Secret" else each["fieldsV1"] for each in merged))
+    owned = reduce(union, (each["fieldsV1"] for each in merged))
     if is_autoscaled and "f:replicas" not in claimed.get("f:spec", {}):  # removing the count would reset it to 1
         owned = without_below(owned, _REPLICAS)
     dropped, result = _missing_from(owned, claimed), []
@@ -68,14 +68,6 @@ def entries_before_apply(live: Document, manager: str, claimed: Fields, *, is_au
             is_replaced = is_predecessor(entry) or is_editor(entry)
             result.append({**entry, "fieldsV1": without_below(entry["fieldsV1"], dropped)} if is_replaced else entry)
     return [each for each in result if each["fieldsV1"]]
-
-
-def _as_data(entry: Document) -> Fields:
-    """Return a Secret's fields. An older source owns the keys of ``stringData``, which are stored in ``data``."""
-    fields = dict(entry["fieldsV1"])
-    if entry["manager"].startswith(MANAGER_PREFIX) and (keys := fields.pop("f:stringData", None)):
-        return union(fields, {"f:data": keys})
-    return fields
 
 
 def _missing_from(owned: Fields, claimed: Fields) -> Fields:

@@ -30,10 +30,8 @@ from orchestr8.store.view import View
 TOPIC = Key("ConfigMap", "kube-system", "")
 ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
 DEPLOY_AGAIN = "orchestr8 deploy --help  # deploy again, with the correct URL, --branch and --secret"
-NAMESPACE_DELETED = "the source's namespace was deleted"  # the status of an orphaned record that has no owner
 UNKNOWN_COMMIT = "unknown"
-_FIELD, _FIELD_V2, _FIELD_V3 = "source.json", "source.v2.json", "source.v3.json"  # the keys that stored records use
-_CLOCK_SKEW = dt.timedelta(minutes=1)
+_FIELD = "source.v3.json"
 _CAUSE_CHARS = 1_500
 _OBJECT_ERRORS = re.compile(r"commit [0-9a-f]{7}: ")  # how a sync introduces the errors of individual objects
 
@@ -242,22 +240,6 @@ def all_sources(view: View) -> tuple[Source, ...]:
     return view.derived(frozenset({TOPIC.kind, "Namespace"}), _read_all)
 
 
-def orphaned_keys(view: View) -> list[Key]:
-    """Return the records of the sources whose namespace was deleted."""
-    records = (view.get(ConfigMap, key.namespace, key.name) for key in _keys(view))
-    return [
-        source.key
-        for each in records
-        if each and (source := source_in(each)) and not _has_namespace(view, each, source)
-    ]
-
-
-def is_owned(view: View, source: Source) -> bool:
-    """Return whether the record names its namespace as its owner. The earliest stored records do not."""
-    stored = view.stored(*source.key)
-    return stored is not None and bool(stored.obj.metadata.owner_references)
-
-
 def write(view: View, source: Source, uid: str) -> Txn:
     """Return a transaction that stores ``source`` if its record has not changed since ``view``.
 
@@ -267,11 +249,9 @@ def write(view: View, source: Source, uid: str) -> Txn:
     assert namespace is not None
     owner = OwnerReference(api_version="v1", kind="Namespace", name=source.namespace, uid=namespace.obj.metadata.uid)
     new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=source.owner.since)
-    spec = source.spec
-    field = _FIELD_V2 if spec.tag or spec.values or spec.decryption_secret or source.status.tools else _FIELD
     record = ConfigMap(
         metadata=msgspec.structs.replace(stored.obj.metadata if stored else new, owner_references=(owner,)),
-        data={_FIELD_V3 if source.application else field: msgspec.json.encode(source).decode()},
+        data={_FIELD: msgspec.json.encode(source).decode()},
     )
     return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))
 
@@ -295,7 +275,7 @@ def _keys(view: View) -> Iterator[Key]:
 
 
 def source_in(config_map: ConfigMap) -> Source | None:
-    source = _decode(next(filter(None, map(config_map.data.get, (_FIELD_V3, _FIELD_V2, _FIELD))), ""))
+    source = _decode(next(iter(config_map.data.values()), ""))  # 0.3.0 also uses other keys
     return source if source is not None and source.key.name == config_map.metadata.name else None
 
 
@@ -314,7 +294,4 @@ def _has_namespace(view: View, config_map: ConfigMap, source: Source) -> bool:
     stored = view.stored("Namespace", "", source.namespace)
     if stored is None or (namespace := stored.obj.metadata).deletion_timestamp is not None:
         return False
-    if owners := config_map.metadata.owner_references:
-        return owners[0].uid == namespace.uid
-    created = namespace.creation_timestamp or source.owner.since
-    return source.status.error != NAMESPACE_DELETED and created <= source.owner.since + _CLOCK_SKEW
+    return any(owner.uid == namespace.uid for owner in config_map.metadata.owner_references)

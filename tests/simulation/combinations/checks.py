@@ -17,6 +17,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.migrations.table import pending_steps
 from orchestr8.problems import FAILURE
 from tests.simulation.combinations.descriptions import deploy_command
 from tests.simulation.combinations.owner import Owner
@@ -43,6 +44,8 @@ async def check_end(owner: Owner) -> None:
     await _check_status(owner, down)
     await _check_applications(owner, down)
     _check_writes(owner)
+    for step in pending_steps(owner.cluster.view):
+        owner.report("an object was written in the shape of an earlier release", "/".join(step.writes[0].key))
 
 
 def _is_broken_by_owner(owner: Owner, site: Site) -> bool:

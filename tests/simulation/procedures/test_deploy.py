@@ -8,7 +8,10 @@ import pytest
 import trio
 
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
-from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.access.operation_requests import operations_in, sealed
+from orchestr8.master.state.batches import put
+from orchestr8.master.state.concealment import conceal, reveal
+from orchestr8.store.command import Txn
 from tests.simulation import steady
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.shop import FAILING_CHECK, VOLUME, deploy, running_commands, served
@@ -112,6 +115,28 @@ async def test_release_survives_its_client_and_its_leader_and_the_next_one_waits
         assert not cluster.view.list(Deployment, "default")
         followed = await cluster.attempt(f"rollout follow {operation}")
         assert (followed.exit_code, followed.output.count("| migrating"), served(cluster)) == (0, 1, ["v1"])
+
+
+@pytest.mark.parametrize(("exit_code", "version"), [(0, "v2"), (1, "v1")])
+async def test_a_release_that_feb1bfb6_began_is_finished_or_undone(tmp_path, autojump_clock, exit_code, version):
+    stored_fields = (
+        "stage image details image_facts random previous changes_pods runs_command stops_pods was_available "
+        "is_new_site has_restore_point template site"
+    )
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run(deploy(cluster, "v1", VOLUME))
+        client = cluster.start(deploy(cluster, "v2", f"--release-command 'sleep 30; exit {exit_code}'"))
+        await cluster.wait_for("the command runs", lambda: running_commands(cluster))
+        await trio.sleep(5)
+        (operation,) = (each for each in operations_in(cluster.view, "default") if not each.is_finished)
+        state = reveal(cluster.view, operation.status.state, dict)
+        old_state = conceal(cluster.view, {name: state[name] for name in stored_fields.split()}, "nonce")
+        old = operation.with_status(state=old_state, main_workload="", uses=None, credential_issued_after=None)
+        await cluster.world.stores()[0].propose(Txn("old", (), (put(sealed(cluster.view, old).obj),)))
+        await cluster.kill_leader()
+        await cluster.restart_masters()
+        result = await client.result()
+        assert (result.exit_code, served(cluster)) == (exit_code, [version]), result.output
 
 
 async def test_deploy_succeeds_once_whichever_step_kills_the_leader(tmp_path, autojump_clock):

@@ -21,10 +21,10 @@ from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.clones.record import all_copies
-from orchestr8.master.operations.concealment import conceal
 from orchestr8.master.sources import record
 from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.master.state.batches import put
+from orchestr8.master.state.concealment import conceal
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.store.command import Txn
 from tests.simulation.procedures.harness import SERVER, simulated_cluster

@@ -20,6 +20,7 @@ from orchestr8.master.apiserver.admission.imports import is_trusted_import
 from orchestr8.master.apiserver.admission.unseen_writes import unseen_write_warnings
 from orchestr8.master.apiserver.request_warnings import add_warnings
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.migrations.table import convert_request
 from orchestr8.store.view import View
 
 
@@ -32,7 +33,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
     async def create(self, obj: Any, view: View) -> Admitted:
         """Admit a create and return the object to store. Raises BadRequest, Forbidden, Invalid or HttpError."""
-        draft = prepare_create(self.target, obj, view, self.context)
+        draft = prepare_create(self.target, convert_request(self.target.kind.name, obj, view), view, self.context)
         if has_mutators(view):
             draft = await self._mutate_new(obj.metadata.name, draft, view)
         admitted = await check_create(self.target, draft, view, self.context)
@@ -57,7 +58,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
         Raises Conflict, and the same errors as ``create``.
         """
-        draft = prepare_update(self.target, old, new)
+        draft = prepare_update(self.target, old, convert_request(self.target.kind.name, new, view))
         if (changed := await self.hooks.mutate("UPDATE", old, draft, view)) is not draft:
             draft = prepare_update(self.target, old, changed)
         admitted = await check_update(self.target, old, draft, view, self.context)

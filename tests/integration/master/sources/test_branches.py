@@ -18,11 +18,11 @@ from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
 from orchestr8.master.applications import route
 from orchestr8.master.notifications.decide import OPEN_AFTER, next_notice
 from orchestr8.master.notifications.record import NotificationRecord
-from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.sources import record
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.state.batches import put
+from orchestr8.master.state.concealment import reveal
 from orchestr8.store.command import Txn
 from tests.support.sources import SOURCES
 
@@ -161,7 +161,7 @@ async def test_missing_branch_is_reported_with_the_command_that_corrects_it(shop
 async def test_sources_of_applications_and_of_manifests_do_not_replace_each_other(shop):
     await shop.deploy()
     stored = shop.api.store.view().get(ConfigMap, *record.key_of("default", "shop")[1:])
-    assert list(stored.data) == ["source.v3.json"], "an earlier leader would apply the repository as manifests"
+    assert list(stored.data) == ["source.v3.json"]
     with pytest.raises(AssertionError, match="releases an application"):
         await shop.leader.add()
     with pytest.raises(AssertionError, match="already follows"):

@@ -124,7 +124,7 @@ async def test_source_of_a_certificate_with_the_same_name_is_independent(leader,
 async def test_source_of_an_older_master_can_only_lose_groups(leader, masters, groups, kept):
     await leader.add(who=ClientCertificate(JO, groups))
     stored = leader.api.store.view().get(ConfigMap, *KEY[1:])
-    source = json.loads(stored.data["source.json"])
+    source = json.loads(stored.data["source.v3.json"])
     source["owner"] = {name: source["owner"][name] for name in ("user", "groups", "uid", "since")}
     leader.api.store.put(msgspec.structs.replace(stored, data={"source.json": json.dumps(source)}))
     assert await masters.log_in(200, "dev", "admins") == await masters.log_in(300, "dev", "admins") == kept

@@ -15,7 +15,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.api.pods.status import PodCondition, PodStatus
-from orchestr8.api.storage.volume import LEFT_ON, PersistentVolume
+from orchestr8.api.storage.volume import STALE_ON, PersistentVolume
 from orchestr8.errors import BadRequest, Forbidden, Invalid, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.nodes import assignments, reports
 from orchestr8.rpc.connection import connect
@@ -44,6 +44,19 @@ DEFAULT = Namespace(metadata=ObjectMeta(name="default"))
 
 def get(made: Masters, cls: type, name: str, namespace: str = "default") -> Any:
     return made.store.view().get(cls, namespace, name)
+
+
+async def test_a_worker_older_than_the_previous_release_cannot_register(autojump_clock: trio.abc.Clock) -> None:
+    def running(version: str) -> Node:
+        sent = sent_node("w1")
+        status = msgspec.structs.replace(sent.status, node_info=NodeSystemInfo(kubelet_version=f"v{version}"))
+        return msgspec.structs.replace(sent, status=status)
+
+    async with masters("m1") as made, made.worker("w1", "m1") as worker:
+        with pytest.raises(Forbidden, match=r"w1 runs 0\.2\.0, .* upgrade every host to 0\.3\.0 first"):
+            await register(worker, running("0.2.0"))
+        assert get(made, Node, "w1", "") is None
+        await register(worker, running("0.3.0+20270104190104.ge66592f1"))
 
 
 async def test_registration_creates_the_node(autojump_clock: trio.abc.Clock) -> None:
@@ -378,8 +391,8 @@ async def test_events_about_foreign_objects_are_forbidden(
 async def test_node_can_report_a_failed_volume_directory_removal(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
-        for name, left_on in (("moved", "w1"), ("of-another", "w2")):
-            meta = ObjectMeta(name=name, uid=f"uid-{name}", annotations={LEFT_ON: left_on})
+        for name, stale_on in (("moved", "w1"), ("of-another", "w2")):
+            meta = ObjectMeta(name=name, uid=f"uid-{name}", annotations={STALE_ON: stale_on})
             made.store.put(DEFAULT, PersistentVolume(metadata=meta))
         regarding = [
             {"kind": "PersistentVolume", "name": name, "uid": f"uid-{name}"} for name in ("moved", "of-another")

@@ -102,7 +102,6 @@ async def test_committed_operation_continues(world, autojump_clock):
         ("new certificate", "Succeeded"),
         ("authenticated before", "Cancelled"),
         ("git source", "Cancelled"),
-        ("earlier release", "Succeeded"),
     ],
 )
 async def test_request_that_is_stored_after_the_revocation(world, autojump_clock, case, phase):
@@ -110,13 +109,12 @@ async def test_request_that_is_stored_after_the_revocation(world, autojump_clock
     revoked_at = await revoke(world, lead_seconds=600 if case == "new certificate" else 0)  # by a clock that is ahead
     await trio.sleep(5)
     identity = {"new certificate": Identity("jo", JO.groups, issued_after=revoked_at), "git source": owner.identity}
-    status = {"credential_issued_after": None} if case == "earlier release" else {}
-    request(world, identity.get(case, JO), **status)
+    request(world, identity.get(case, JO))
     world.elect()
     assert (await outcome(world))[0] == phase
 
 
-async def test_operation_of_an_earlier_release_is_cancelled(world, autojump_clock):
+async def test_any_revocation_applies_if_the_time_of_the_credential_is_missing(world, autojump_clock):
     request(world, JO, credential_issued_after=None)
     await revoke(world)
     world.elect()

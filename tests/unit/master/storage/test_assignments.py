@@ -59,7 +59,7 @@ def test_node_receives_the_volumes_whose_directories_it_must_remove() -> None:
         finalizers=(storage.NODE_FINALIZER,),
         deletion_timestamp=World().now.wall,
     )
-    moved = with_metadata(volume("moved", on="w2"), annotations={storage.LEFT_ON: "w1"})
+    moved = with_metadata(volume("moved", on="w2"), annotations={storage.STALE_ON: "w1"})
     made = world(node("w1"), node("w2"), deleted, moved, volume("other", on="w1"))
     assert named("PersistentVolume", NodeAssignments("w1").full_state(made.view)) == 2
     assert named("PersistentVolume", NodeAssignments("w2").full_state(made.view)) == 0

@@ -149,8 +149,8 @@ NODE = "w1"
         (volume(finalizers=(storage.NODE_FINALIZER,), deleted=True), ["removed"], []),
         (volume(finalizers=(storage.PROTECTION, storage.NODE_FINALIZER), deleted=True), [], ["made"]),
         (volume("w2", finalizers=(storage.NODE_FINALIZER,), deleted=True), [], []),
-        (with_metadata(volume("w2"), annotations={storage.LEFT_ON: "w1"}), ["left"], []),
-        (with_metadata(volume("w1"), annotations={storage.LEFT_ON: "w1"}), [], []),
+        (with_metadata(volume("w2"), annotations={storage.STALE_ON: "w1"}), ["left"], []),
+        (with_metadata(volume("w1"), annotations={storage.STALE_ON: "w1"}), [], []),
         (with_metadata(volume(deleted=True), annotations={}, finalizers=(storage.NODE_FINALIZER,)), [], []),
     ],
 )

@@ -14,7 +14,7 @@ import trio
 from orchestr8.backup import encryption
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import Unavailable
-from orchestr8.master.apiserver.deps import ApiStore
+from orchestr8.master.state.protocols import StateReader
 from orchestr8.store.view import View
 
 T = TypeVar("T")
@@ -23,7 +23,7 @@ _COMPRESSED = b"x"  # the first byte of zlib's format, with which no JSON starts
 _NAME = "the content of the operation"
 
 
-async def wait_for_key(store: ApiStore) -> None:
+async def wait_for_key(store: StateReader) -> None:
     """Wait a moment if the cluster has only just been created."""
     with trio.move_on_after(_KEY_SECONDS):
         while shared_key(store.view()) is None:  # noqa: ASYNC110 - it lasts for a cluster's first seconds
