@@ -17,6 +17,8 @@ def is_users(document: Document) -> bool:
     kind, metadata = document["kind"], document["metadata"]
     if kind == "CustomResourceDefinition":
         return metadata["name"].endswith(".example.com")
+    if document.get("type") == "kubernetes.io/tls":  # the cluster issues and renews the fixtures' certificates
+        return False
     is_owned_by_transient = any(each["kind"] in _TRANSIENT_KINDS for each in metadata.get("ownerReferences", ()))
     if kind in _TRANSIENT_KINDS or is_owned_by_transient:
         return False
@@ -37,7 +39,8 @@ def lost_fields(before: Iterable[Document], after: Iterable[Document]) -> list[s
 
 
 def _name(document: Document) -> str:
-    return f"{document['kind']}/{document['metadata']['name']}"
+    metadata = document["metadata"]
+    return f"{document['kind']}/{metadata.get('namespace', '')}/{metadata['name']}"
 
 
 def _differences(path: str, before: Any, after: Any) -> Iterator[str]:
