@@ -6,12 +6,11 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.cluster.clients import packages
-from tests.cluster.faults import previous
 from tests.install import debian, dist, previous_root
 from tests.support.sources import bundled_programs
 
 _GROUPS = {
-    "programs": (bundled_programs, previous.libraries, packages.download_all),
+    "programs": (bundled_programs, packages.download_all),
     "install": (dist.built, debian.build_all),
     "previous-root": (previous_root.root,),
 }

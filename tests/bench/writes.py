@@ -26,13 +26,12 @@ from tests.bench.machine import wait_until_quiet
 from tests.bench.objects import CONFIG_MAPS
 from tests.cluster.api import Refused
 from tests.cluster.cluster import API_PORT, Cluster
-from tests.cluster.faults import previous
 from tests.cluster.lab import Lab
 from tests.cluster.raft.masters import masters
+from tests.support.cli.released import COMMIT, released_program
 
 WRITERS = (1, 16, 128)
 _ROUNDS = 3
-_RELEASE = "961f5a10"
 TARGETS = {16: 2_468.0, 128: 4_772.0}
 _PUBLISHED = {1: "", 16: "etcd 2,468/s by its own client", 128: "etcd 4,772/s by its own client"}
 _CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"bench-@"},"data":{"x":"%s#"}}' % ("x" * 200)
@@ -91,7 +90,7 @@ def against_the_release(seconds: float, rounds: int) -> list[Figure]:
     names = (["m1", "m2", "m3"], ["r1", "r2", "r3"])
     with Lab(hosts=[*names[0], *names[1]]) as lab, ExitStack() as stack:
         ours, released = (stack.enter_context(Cluster(lab, each, [])) for each in names)
-        program = previous.unpacked_latest(lab.directory / "release", previous.BINARY_RELEASES[_RELEASE].archive)
+        program = released_program(lab.directory / "release")
         released.programs = dict.fromkeys(names[1], program)
         released.kubeconfig = lab.directory / "released.kubeconfig"
         rates: dict[Cluster, list[float]] = {ours: [], released: []}
@@ -104,7 +103,7 @@ def against_the_release(seconds: float, rounds: int) -> list[Figure]:
                     _make(ask, number)
             rates[cluster].append(kept.request_rate([way.connect(url).sock for _ in range(16)], _update, seconds))
             wait_until_quiet([process.inner_pid for process in cluster.processes.values()])
-    peer = Series(f"commit {_RELEASE}", rates[released])
+    peer = Series(f"commit {COMMIT}", rates[released])
     return [Figure("writes/s, 16 clients, against the last release", "/s", rates[ours], at_least=True, peer=peer)]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -12,12 +12,12 @@ import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
-from tests.cluster.faults.previous import unpacked_latest
 from tests.cluster.images import archives
 from tests.cluster.lab import images
 from tests.cluster.lab.programs import push
 from tests.cluster.lab.registry import BUSYBOX
 from tests.cluster.space import Space, space
+from tests.releases import fixture_path
 from tests.support.compose.samples import PROJECTS
 
 QUICK_STOP = "    stop_grace_period: 0s\n"
@@ -29,10 +29,10 @@ class Project:
     def __init__(self, cluster: Cluster, here: Space, directory: Path) -> None:
         self.cluster, self.here, self.file = cluster, here, directory / f"{here.name}.yaml"
 
-    def __call__(self, *words: str, code: int = 0, program: Sequence[str] = (ORCHESTR8,)) -> str:
+    def __call__(self, *words: str, code: int = 0) -> str:
         """Run `orchestr8 compose`, and return its output and errors."""
         environment = ["env", f"KUBECONFIG={self.cluster.kubeconfig}", f"HOME={self.file.parent}"]
-        command = [*environment, *program, "compose", "-p", self.here.name, "-f", str(self.file), *words]
+        command = [*environment, ORCHESTR8, "compose", "-p", self.here.name, "-f", str(self.file), *words]
         line = self.cluster.lab.outside_command(command)
         done = subprocess.run(line, capture_output=True, text=True, timeout=330, check=False, cwd="/")
         assert done.returncode == code, done.stdout + done.stderr
@@ -178,7 +178,10 @@ services:
     command: "true"
 """
     with project(cluster, tmp_path, "released", text) as compose:
-        compose("up", program=unpacked_latest(tmp_path / "release"))
+        # Release 175e209e applied these objects for that file.
+        cluster.kubectl("apply", "--server-side", "-f", str(fixture_path("175e209e", "compose-up.json")))
+        cluster.kubectl("wait", "-n", "released", "--for=condition=Available", "deploy/db")
+        cluster.kubectl("wait", "-n", "released", "--for=condition=Complete", "job/migrate")
         compose.run("db", "echo tables > /data/tables")
         pods = compose.pod("db"), compose.pod("migrate")
         assert "db keeps /data in a VOLUME of its image" in compose("up")

@@ -1,4 +1,4 @@
-"""The applications of release 0.2.0 survive an upgrade and its rollback, and that release's commands keep working."""
+"""The last release's applications survive an upgrade and its rollback, and its commands keep working."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ class Applications:
 
 @pytest.fixture
 def released(tmp_path):
-    return released_program(tmp_path / "release", "feb1bfb6")
+    return released_program(tmp_path / "release")
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ FILES = {"vault": "/vault/db", "wiki": "/data/page"}
 def cluster(lab_of, tmp_path):
     with lab_of("h1", registry=True) as lab, Cluster(lab, ["h1"], ["h1"]) as cluster:
         registry.start(lab)
-        cluster.programs["h1"] = released_program(tmp_path / "release", "e66592f1")
+        cluster.programs["h1"] = released_program(tmp_path / "release")
         cluster.start_masters()
         cluster.start_workers()
         yield cluster

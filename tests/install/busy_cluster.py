@@ -1,6 +1,6 @@
 """A cluster of booted systems with a pushed application, its preview and a Compose project, which all take orders.
 
-Every command is the `orchestr8` that is installed at the time, so this module uses only what 0.2.0 already had.
+Every command is the `orchestr8` that is installed at the time, so this module uses only what the last release has.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from orchestr8.release.archive import Entry, compressed, pack_part
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import UPGRADES_FROM, own_architecture, version_order
 from orchestr8.util.trees import remove_tree
-from tests.cluster.faults import previous
+from tests.support.cli import released as last_release
 from tests.support.download_cache import CACHE
 
 _OWN = own_architecture()
@@ -84,18 +84,18 @@ def variant(
     return path
 
 
-def released(commit: str) -> Path:
-    """Return a binary with the code of a release, and with this version's libraries and test key."""
-    release, directory = previous.BINARY_RELEASES[commit], _new_directory()
-    previous.extract_source(directory, release.archive)
+def released() -> Path:
+    """Return a binary with the code of the last release, and with this version's libraries and test key."""
+    version, commit, directory = last_release.VERSION, last_release.COMMIT, _new_directory()
+    last_release.extract_source(directory)
     (directory / "systemd").rename(directory / "orchestr8/systemd")
     (directory / "orchestr8/version.py").unlink()
     files = (each for each in directory.rglob("*") if each.is_file())
     code = {f"{tree.PACKAGES}/{each.relative_to(directory)}": Entry(each.read_bytes()) for each in files}
     ours, _ = _built(_OWN)
     parts = binary.Parts(_OWN, [ours.archives[0], pack_part(binary.with_bytecode(CACHE, code))], [])
-    naming, path = binary.identity_files(binary.Stamp(release.version, commit, ""), key()), directory / "binary"
-    binary.write(path, parts, naming, key(), version=release.version, commit=commit)
+    naming, path = binary.identity_files(binary.Stamp(version, commit, ""), key()), directory / "binary"
+    binary.write(path, parts, naming, key(), version=version, commit=commit)
     return path
 
 

@@ -1,32 +1,31 @@
-"""A Debian 12 root file system with the previous version installed by pip in /opt/orchestr8, as in its README."""
+"""A Debian 12 root file system with the last release in the virtual environment /opt/orchestr8."""
 
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
 
 from bundle.downloads import debian_sources
-from tests.cluster.faults import previous
+from tests import ROOT
 from tests.install import debian
+from tests.support.cli import released
 
 _RELEASE = "bookworm"
 _AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
 _NETWORK_FILES = ("etc/resolv.conf", "etc/hosts", _AUTHORITIES)
 _MAKE_SECONDS = 1200
-_LIBRARIES = (
-    *("trio==0.35.0", "anyio==4.16.0", "pysyncobj==0.3.17", "podman==5.8.0", "msgpack==1.2.4", "structlog==26.1.0"),
-    *("msgspec==0.23.0", "h11==0.16.0", "wsproto==1.3.2", "click==8.5.1", "PyYAML==6.0.5", "jsonpatch==1.49"),
-    *("dnspython==2.9.2", "tzdata", *previous.LIBRARIES),
-)
+_LIBRARIES = ROOT / "constraints.txt"
 # The archive has no pyproject.toml, so the last lines do manually what pip would do.
 _INSTALL = f"""\
 apt-get update -qq; apt-get install -qq --no-install-recommends python3-venv
 python3 -m venv /opt/orchestr8
-/opt/orchestr8/bin/pip install --quiet --no-cache-dir {" ".join(_LIBRARIES)}
+/opt/orchestr8/bin/pip install --quiet --no-cache-dir -r /constraints.txt
 cd /opt/orchestr8/lib/python3*/site-packages
-python3 -m tarfile --extract /previous.tar.xz; rm /previous.tar.xz; mv systemd orchestr8/
+python3 -m tarfile --extract /source.tar.xz; rm /source.tar.xz /constraints.txt; mv systemd orchestr8/
+printf %s {shlex.quote(released.VERSION_MODULE)} >orchestr8/version.py
 python3 -m compileall -q orchestr8
 printf '#!/opt/orchestr8/bin/python3\\nfrom orchestr8.__main__ import main\\nmain()\\n' >/opt/orchestr8/bin/orchestr8
 chmod 755 /opt/orchestr8/bin/orchestr8
@@ -37,7 +36,7 @@ _ENTER = 'mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; exec chroot
 
 def root() -> Path:
     bare = debian.root(_RELEASE)
-    recipe = [bare.name, previous.BASELINE, _INSTALL]
+    recipe = [bare.name, _LIBRARIES.read_text(), _INSTALL]
     return debian.kept("previous", recipe, lambda directory: _make(bare, directory), "previous-root")
 
 
@@ -47,7 +46,8 @@ def _make(bare: Path, directory: Path) -> None:
     for path in _NETWORK_FILES:
         shutil.copyfile(f"/{path}", directory / path)
     (directory / "etc/apt/sources.list").write_text("\n".join(debian_sources(_RELEASE)))
-    shutil.copy(previous.ARCHIVE, directory)
+    for each in (released.ARCHIVE, _LIBRARIES):
+        shutil.copy(each, directory)
     environment = {
         "PATH": "/usr/sbin:/usr/bin",
         "PIP_CERT": f"/{_AUTHORITIES}",

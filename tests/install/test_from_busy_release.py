@@ -1,4 +1,4 @@
-"""Test that a busy cluster of 0.2.0 is upgraded, rolled back and upgraded again, and that its old backups restore."""
+"""Test that the last release is upgraded, rolled back and upgraded again under load, and that its backups restore."""
 
 from __future__ import annotations
 
@@ -11,18 +11,17 @@ import pytest
 
 from bundle.downloads import own_release
 from tests.cluster.data.database_images import OLD_POSTGRES
-from tests.cluster.faults.previous import BINARY_RELEASES
 from tests.cluster.lab.inside import entered
 from tests.install import dist
-from tests.install.busy_cluster import SECONDS, WAIT, BusyCluster
+from tests.install.busy_cluster import SECONDS, BusyCluster
 from tests.install.conftest import FILE
 from tests.install.looks import members, status
 from tests.install.machine import addresses, machines
 from tests.install.outside_servers import outside_servers, prepare_host
+from tests.support.cli import released
 
 pytestmark = pytest.mark.slow
 
-COMMIT = "feb1bfb6"
 POSTGRES_CLAIM, VALKEY_CLAIM = f"db-postgres{OLD_POSTGRES}", "cache-valkey"
 
 
@@ -53,7 +52,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path: Path) -> Iterator[BusyClus
         with outside_servers(first.lab, tmp_path) as (s3, repository), entered(first.lab.segment):
             for host in hosts.values():
                 prepare_host(host, s3)
-            first.put(dist.released(COMMIT), FILE)
+            first.put(dist.released(), FILE)
             first.run(FILE, "cluster", "create", "--masters=m1,m2,m3", "--workers=m1,m2", timeout_seconds=SECONDS)
             first.put(dist.built(), FILE)
             yield BusyCluster(hosts, s3, repository)
@@ -71,11 +70,9 @@ def test_upgrade_rollback_second_upgrade_and_restore(cluster: BusyCluster, tmp_p
             upgrade(cluster, FILE, dist.version(), serving="v1")
             wait_for_applications(cluster)
         with cluster.stage("release after the upgrade"):
-            cluster.run("rollout restart deploy/db")  # as the upgrade notes ask
-            cluster.run(f"rollout status deploy/db {WAIT}")
             cluster.release("v2")
         with cluster.stage("roll back"):
-            upgrade(cluster, "--rollback", BINARY_RELEASES[COMMIT].version, serving="v2")
+            upgrade(cluster, "--rollback", released.VERSION, serving="v2")
         with cluster.stage("release after the rollback"):
             cluster.release("v3")
         with cluster.stage("upgrade again"):
@@ -98,7 +95,7 @@ def back_up(cluster: BusyCluster) -> Backups:
     def back_up_orders(name: str, claim: str) -> OrdersBackup:
         site = cluster.sites[name]
         before = site.acknowledged_orders()
-        cluster.back_up_claim(site.namespace, claim)  # 0.2.0 may return a scheduled backup that began earlier
+        cluster.back_up_claim(site.namespace, claim)  # this may return a scheduled backup that began earlier
         return OrdersBackup(cluster.back_up_claim(site.namespace, claim), before, site.acknowledged_orders())
 
     def are_databases_verified() -> bool:
@@ -108,7 +105,7 @@ def back_up(cluster: BusyCluster) -> Backups:
     cluster.run("create secret generic note --from-literal=text=old")
     cluster.run("database shell cache -- set note old")
     cluster.set_backup_target()
-    # A state from the middle of 0.2.0's trial restore has a temporary claim, which the user would have to delete.
+    # A state from the middle of a trial restore may have a temporary claim.
     cluster.master.wait_for("the databases' trial restores have passed", are_databases_verified, SECONDS)
     backups = Backups(
         shop_volume=back_up_orders("shop", "shop-data"),

@@ -1,4 +1,4 @@
-"""Tests of `orchestr8 cluster upgrade-over-ssh` on hosts that run the previous version from a virtual environment.
+"""Tests of `orchestr8 cluster upgrade-over-ssh` on hosts that run the last release from a virtual environment.
 
 The upgrade tests run in order on the same hosts, where m3 is both a master and a worker. The last test adopts a cluster
 that was started with `orchestr8 up`.

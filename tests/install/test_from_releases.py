@@ -1,4 +1,4 @@
-"""Tests that a release's own `orchestr8 upgrade` installs this version, and that the cluster can roll back to it."""
+"""Test that the last release's own `orchestr8 upgrade` installs this version, and that a rollback works."""
 
 from __future__ import annotations
 
@@ -6,17 +6,15 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 from bundle.downloads import own_release
 from orchestr8.release import file
 from orchestr8.release.versions import DIRECTORY, Versions
 from orchestr8.util.trees import remove_tree
-from tests.cluster.faults.previous import BINARY_RELEASES
 from tests.install import dist, readme
 from tests.install.conftest import ADDRESS, FILE
 from tests.install.looks import containers, ready_pods
 from tests.install.machine import machines
+from tests.support.cli import released
 
 POD = """\
 apiVersion: v1
@@ -29,14 +27,13 @@ spec:
 _SECONDS = 900
 
 
-@pytest.mark.parametrize("commit", BINARY_RELEASES)
 def test_release_upgrades_itself_and_rolls_back_with_its_pod_running(
-    commit: str, root_of: Callable[[str], Path], tmp_path: Path
+    root_of: Callable[[str], Path], tmp_path: Path
 ) -> None:
-    old = BINARY_RELEASES[commit].version
+    old = released.VERSION
     # Installation is not under test, so unpack the binary once instead of twice.
     unpacked = Versions(tmp_path / "orchestr8")
-    unpacked.place(file.load(dist.released(commit), [dist.key().public_key()]))
+    unpacked.place(file.load(dist.released(), [dist.key().public_key()]))
     with machines(root_of(own_release()), {"h1": ADDRESS}) as booted:
         host = booted["h1"]
         host.put(unpacked.directory, str(DIRECTORY))

@@ -17,20 +17,17 @@ from packaging.version import Version
 import hatch_build
 from orchestr8.release.manifest import UPGRADES_FROM, VERSION_PATTERN, is_newer
 from orchestr8.version import VERSION
-from tests.cluster.faults import previous
 from tests.fakes.releases import TRUSTED, small_release
+from tests.support.cli import released
 
 NUMBER = VERSION.partition("+")[0]
-RELEASED = ["0.1.0", *(each.version for each in previous.BINARY_RELEASES.values())]
+RELEASED = ["0.1.0", "0.1.20261229215934+g961f5a10", "0.2.0+20261231231734.gfeb1bfb6", released.VERSION]
 # Runs in a release's source tree, and prints what keeps that release from upgrading to each file.
 OBSTACLES = """\
 import pathlib, sys
 from orchestr8.release import file
 assert pathlib.Path(file.__file__).is_relative_to(pathlib.Path.cwd())
-if pathlib.Path("orchestr8/upgrade/path.py").exists():
-    from orchestr8.upgrade.path import path_obstacle
-else:
-    from orchestr8.upgrade.compatibility import path_obstacle
+from orchestr8.upgrade.compatibility import path_obstacle
 for name in sys.argv[3:]:
     manifest = file.load(pathlib.Path(name), [bytes.fromhex(sys.argv[2])]).manifest
     print(f"{manifest.version}: {path_obstacle(sys.argv[1], manifest)}")
@@ -122,16 +119,15 @@ def test_changelog_and_security_policy_name_this_version() -> None:
     assert f"| {released} | yes |" in (hatch_build.ROOT / "SECURITY.md").read_text()
 
 
-@pytest.mark.parametrize("release", previous.BINARY_RELEASES.values(), ids=list(previous.BINARY_RELEASES))
-def test_a_releases_own_code_accepts_every_form_of_this_version(release: previous.BinaryRelease, tree: Path) -> None:
+def test_the_last_release_accepts_every_form_of_this_version(tree: Path) -> None:
     versions = [NUMBER, version(tree)]
     commit(tree, 1)
     versions.append(version(tree))
     (tree / "orchestr8" / "new.py").write_text("a = 1")
     versions.append(version(tree))
     files = [small_release(tree / each, each, upgrades_from=UPGRADES_FROM) for each in [*versions, "0.1.5"]]
-    previous.extract_source(tree / "release", release.archive)
-    command = [sys.executable, "-c", OBSTACLES, release.version, TRUSTED[0].hex(), *files]
+    released.extract_source(tree / "release")
+    command = [sys.executable, "-c", OBSTACLES, released.VERSION, TRUSTED[0].hex(), *files]
     *accepted, older = subprocess.check_output(command, cwd=tree / "release", text=True).splitlines()
     assert accepted == [f"{each}: " for each in versions]
     assert "older than" in older

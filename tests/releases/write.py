@@ -1,4 +1,4 @@
-"""Have a release's own program write its fixture: ``python -m tests.releases.write COMMIT``, as root."""
+"""Have the last release write its data into its directory. README.md says when and how to run this."""
 
 from __future__ import annotations
 
@@ -6,20 +6,17 @@ import json
 import shlex
 import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
-from tests.cluster.faults import previous
 from tests.cluster.lab import Lab, registry
 from tests.cluster.manifests import FOR_EVER, config_map, container, deployment, service, stateful_set
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, gone, mount, of_claim, secret
-from tests.releases import RELEASES
-from tests.support.cli.released import released_program
+from tests.support.cli.released import COMMIT, released_program
 from tests.support.git_server import git_server
 
 TARGET = "/var/lib/backup-target"
@@ -37,12 +34,9 @@ LOG_ENTRIES_BEFORE_SNAPSHOT, LOG_ENTRIES_KEPT_AFTER_SNAPSHOT, JOURNAL_SEGMENT_BY
 
 
 class Writer:
-    def __init__(self, cluster, commit, repository):
-        self.cluster, self.commit, self.repository = cluster, commit, repository
+    def __init__(self, cluster, repository):
+        self.cluster, self.repository = cluster, repository
         self.host, self.space = cluster.masters[0], Space(cluster.api, "default")
-
-    def since(self, commit):
-        return RELEASES.index(self.commit) >= RELEASES.index(commit)
 
     def run(self, line, *, stdin=None, code=0):
         print(f"orchestr8 {line}", flush=True)
@@ -58,7 +52,6 @@ class Writer:
     def fill(self, workload, **texts):
         """Fill each named top-level directory of a workload's pod."""
         self.run(f"rollout status {workload}")
-        workload = workload.replace("statefulset/ledger", "ledger-0")
         for directory, text in texts.items():
             self.run(f"exec {workload} -- sh -ec {shlex.quote(FILL)} fill /{directory} {text}")
 
@@ -90,15 +83,14 @@ class Writer:
         self.apply(deployment("web", replicas=1, containers=[main | {"env": [{"name": "REVISION", "value": "2"}]}]))
         self.run("rollout status deploy/web")
         self.run(f"volume backup data-ledger-0 -o {OUTPUT}/volume.tar")
-        if self.since("175e209e"):
-            version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
-            names = {"kind": "Widget", "plural": "widgets"}
-            spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]}
-            self.apply(_object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com", spec=spec))
-            self.run("wait --for=condition=Established crd/widgets.example.com")
-            self.apply(_object("example.com/v1", "Widget", "gear", spec={"teeth": 12}))
-            self.apply(config_map("deleted", text="from the history"))
-            self.run("delete configmap deleted")
+        version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+        names = {"kind": "Widget", "plural": "widgets"}
+        spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]}
+        self.apply(_object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com", spec=spec))
+        self.run("wait --for=condition=Established crd/widgets.example.com")
+        self.apply(_object("example.com/v1", "Widget", "gear", spec={"teeth": 12}))
+        self.apply(config_map("deleted", text="from the history"))
+        self.run("delete configmap deleted")
 
     def write_project(self):
         """Release a Compose project twice, with another value in its file of variables."""
@@ -188,16 +180,17 @@ class Writer:
             client.kill()
 
     def write_application(self):
-        options = "--name shop --port 8080 --host shop.test -e COLOR=red --volume /data:64Mi"
-        if self.since("feb1bfb6"):
-            self.host.write("/root/shop.env", "API_KEY=k3y\n")
-            options += " --database cache --env-file /root/shop.env --release-command true"
+        self.host.write("/root/shop.env", "API_KEY=k3y\n")
+        options = (
+            "--name shop --port 8080 --host shop.test -e COLOR=red --volume /data:64Mi "
+            "--database cache --env-file /root/shop.env --release-command true"
+        )
         self.run(f"deploy --image {registry.WEB} {options}")
         self.fill("deploy/shop", data="shop")
         self.run(f"deploy --image {registry.WEB2} --name shop")
 
     def write_databases(self):
-        """Only Valkey runs, because the empty data directory of either other engine is larger than a fixture."""
+        """Only Valkey runs, because even the empty data directory of another engine takes megabytes."""
         self.run(f"database create valkey cache --size 256Mi --image {database_images.push(self.cluster, 'valkey:1')}")
         self.run("database shell cache -- set answer 42")
         self.run("database shell cache -- save")
@@ -215,28 +208,19 @@ class Writer:
 
     def write_all(self):
         self.host.run(["mkdir", OUTPUT])
-        if self.since("175e209e"):
-            self.apply(_object("orchestr8.io/v1", "ClusterSettings", "cluster", spec={"ingress": {"enabled": True}}))
+        self.apply(_object("orchestr8.io/v1", "ClusterSettings", "cluster", spec={"ingress": {"enabled": True}}))
         self.write_manifests()
-        if self.since("175e209e"):
-            self.write_project()
-            self.write_source()
-        if self.since("feb1bfb6"):
-            self.write_databases()
-        if self.since("961f5a10"):
-            self.write_application()
-            self.write_volumes()
-        if self.since("feb1bfb6"):
-            self.write_followed_branch()
-        if self.since("961f5a10"):
-            self.write_backups()
-        if self.since("e66592f1"):
-            self.write_wal_archive()
-        if self.since("feb1bfb6"):
-            self.write_unfinished_release()
-        if self.since("175e209e"):
-            self.run("delete events --all -n default")  # encrypted files do not compress
-            self.run("secrets rotate-key --wait")
+        self.write_project()
+        self.write_source()
+        self.write_databases()
+        self.write_application()
+        self.write_volumes()
+        self.write_followed_branch()
+        self.write_backups()
+        self.write_wal_archive()
+        self.write_unfinished_release()
+        self.run("delete events --all -n default")  # encrypted files do not compress
+        self.run("secrets rotate-key --wait")
         self.apply(config_map("last", text="written last"))
         until(
             "all pods have settled",
@@ -244,8 +228,7 @@ class Writer:
             holds=lambda pods: all(is_live(p) or p["status"]["phase"] == "Succeeded" for p in pods),
             seconds=120,
         )
-        if self.since("175e209e"):
-            self.run(f"export {OUTPUT}/export.yaml")
+        self.run(f"export {OUTPUT}/export.yaml")
         self.run("backup create")
         self.run(f"backup get latest -o {OUTPUT}/cluster.o8b")
 
@@ -257,12 +240,13 @@ class Writer:
         self.host.power_off()
         self.host.boot()
         self.host.run(["cp", "/var/lib/orchestr8/master/pki/recovery.key", OUTPUT])
-        if self.since("961f5a10"):  # keep only the newest of the target's copies of the state
-            key = f"--recovery-key-file {OUTPUT}/recovery.key"
-            variables = self.run(f"backup restic-env --target file://{TARGET} {key}")
-            self.host.run(["sh", "-ec", f"{variables}\nrestic forget --no-cache --keep-last 1 --group-by host --prune"])
-        paths = "etc/orchestr8 var/lib/orchestr8 $(ls -d var/lib/backup-target var/lib/wiki-uploads root/wiki)"
-        tar = f"tar --sparse --hole-detection=raw --numeric-owner --exclude=raft/reserve --exclude='*.o8b' -c {paths}"
+        # Keep only the newest of the target's copies of the state.
+        key = f"--recovery-key-file {OUTPUT}/recovery.key"
+        variables = self.run(f"backup restic-env --target file://{TARGET} {key}")
+        self.host.run(["sh", "-ec", f"{variables}\nrestic forget --no-cache --keep-last 1 --group-by host --prune"])
+        self.host.run(["find", "/var/lib/orchestr8", "-name", "*.img", "-exec", "fallocate", "--dig-holes", "{}", ";"])
+        paths = "etc/orchestr8 var/lib/orchestr8 var/lib/backup-target var/lib/wiki-uploads root/wiki"
+        tar = f"tar --sparse --numeric-owner --exclude=raft/reserve --exclude='*.o8b' -c {paths}"
         self.host.run(["sh", "-c", f"{tar} | xz -6 >{OUTPUT}/host.tar.xz"], timeout_seconds=600)
         shutil.copytree(self.host.path_on_disk(OUTPUT), directory, dirs_exist_ok=True, copy_function=shutil.copyfile)
 
@@ -271,10 +255,10 @@ def _object(api_version, kind, name, **fields):
     return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **fields}
 
 
-def main(commit):
+def main():
     with tempfile.TemporaryDirectory() as temporary:
         source = Path(temporary, "release")
-        program = previous.unpacked(source) if commit == "40eb196" else released_program(source, commit)
+        program = released_program(source)
         with (source / "orchestr8/limits.py").open("a") as limits:
             limits.write(COMPACT_EARLY)
         with Lab(["h1"], registry=True) as lab, Cluster(lab, ["h1"], ["h1"]) as cluster:
@@ -283,10 +267,10 @@ def main(commit):
             cluster.start_masters()
             cluster.start_workers()
             with git_server(Path(temporary), host="10.77.0.1", inside=cluster.inside) as repository:
-                writer = Writer(cluster, commit, repository)
+                writer = Writer(cluster, repository)
                 writer.write_all()
-                writer.pack(Path(__file__).with_name(commit))
+                writer.pack(Path(__file__).with_name(COMMIT))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main()

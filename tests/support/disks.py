@@ -1,4 +1,4 @@
-"""Real ``disk`` volumes for tests and benchmarks: a database that fills one, and the code of release 961f5a10."""
+"""Real ``disk`` volumes for tests and benchmarks: a database that fills one, and volumes in an old layout."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import os
 import random
 import sqlite3
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,22 +19,9 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
-from tests.cluster.faults import previous
+from tests.releases import fixture_path
 
 _BATCH_BYTES = 1 << 20
-_RELEASED_WORKER = """if True:
-    import pathlib, sys, trio
-    from orchestr8.api.storage import layout
-    from orchestr8.api.storage.snapshot_messages import GrowRequest, SnapshotReference, SnapshotRequest
-    from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-    assert not hasattr(layout, "NOCOW_FEATURE")
-    volumes = LinuxVolumes(pathlib.Path(sys.argv[1], "state"), pathlib.Path(sys.argv[1], "run"))
-    volumes.prepare()
-    size = layout.VolumeLayout(fs_type=sys.argv[2], size_bytes=int(sys.argv[3]))
-    files = pathlib.Path(trio.run(lambda: volumes.ensure_directory("pv", make=True, layout=size)))
-    exec(sys.argv[4])
-    print(files)
-"""
 
 
 def start(root: Path) -> LinuxVolumes:
@@ -67,15 +53,9 @@ async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[
         nursery.cancel_scope.cancel()
 
 
-class ReleasedWorker:
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
-        previous.extract_source(directory, previous.ARCHIVE.with_name("961f5a10.tar.xz"))
-
-    def open_volume(self, root: Path, size_bytes: int, fs_type: str = "btrfs", then: str = "") -> Path:
-        """Create or mount the volume ``pv``, run the statements ``then``, and return the path of its files."""
-        command = [sys.executable, "-c", _RELEASED_WORKER, str(root), fs_type, str(size_bytes), then]
-        return Path(subprocess.check_output(command, cwd=self._directory, text=True).strip())
+def unpack_released_volume(root: Path, fs_type: str) -> None:
+    """Unpack an empty volume ``pv`` of release 961f5a10. With btrfs, its snapshot ``old`` lacks a subvolume."""
+    subprocess.run(["tar", "-xf", fixture_path("961f5a10", f"{fs_type}-volume.tar.xz"), "-C", root], check=True)
 
 
 class FullDatabase:

@@ -98,7 +98,7 @@ def test_documents_select_no_system_test():
         ("tests/install/previous_root.py", "tests/install/test_from_previous.py"),  # imported
         ("tests/cluster/dashboard/conftest.py", "tests/cluster/dashboard/test_login.py"),
         ("tests/install/self_check.py", "tests/install/test_dist.py"),  # started by its name
-        ("tests/cluster/faults/previous.tar.xz", "tests/cluster/faults/test_versions.py"),  # data of a helper
+        ("tests/cluster/faults/faults.c", "tests/cluster/faults/test_disk.py"),  # data of a helper
         ("tests/cluster/clients/chart/Chart.yaml", "tests/cluster/clients/test_helm.py"),  # in a directory of data
     ],
 )

@@ -1,6 +1,6 @@
 """Check that a database which fills 90% of a ``disk`` claim survives ten times its size in updates. It needs root.
 
-python -m tests.bench.volumes.capacity [--directory DIRECTORY] [--mib N] [--rounds N] [--row-bytes N] [--released]
+python -m tests.bench.volumes.capacity [--directory DIRECTORY] [--mib N] [--rounds N] [--row-bytes N]
 
 SQLite overwrites random rows without `fsync`, and an automatic snapshot precedes each round.
 """
@@ -21,14 +21,12 @@ from orchestr8.limits import MIB
 from orchestr8.rpc.methods.volumes import SnapshotRequest
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
-from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start
+from tests.support.disks import FullDatabase, keeping, start
 
 
-async def measure(root: Path, size_bytes: int, rounds: int, row_bytes: int, *, released: bool) -> None:
+async def measure(root: Path, size_bytes: int, rounds: int, row_bytes: int) -> None:
     """The worker's own task frees space, and races with the database. An automatic snapshot precedes every round."""
     volumes, layout = start(root), VolumeLayout(fs_type=BTRFS, size_bytes=size_bytes)
-    if released:
-        ReleasedWorker(root / "release").open_volume(root, size_bytes)
     files = Path(await volumes.ensure_directory("pv", make=True, layout=layout))
 
     def update() -> int:
@@ -36,10 +34,9 @@ async def measure(root: Path, size_bytes: int, rounds: int, row_bytes: int, *, r
 
     print("| round | seconds | least free space | snapshots deleted so far |\n|---|---|---|---|")
     with contextlib.closing(FullDatabase(files, size_bytes, row_bytes)) as database:
-        async with contextlib.nullcontext([]) if released else keeping(volumes, layout) as reports:
+        async with keeping(volumes, layout) as reports:
             for number in range(1, rounds + 1):
-                if not released:  # that layout fails even without snapshots
-                    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
+                await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
                 started = time.monotonic()
                 try:
                     free_bytes = await trio.to_thread.run_sync(update)
@@ -57,13 +54,12 @@ def main() -> None:
     parser.add_argument("--mib", type=int, default=1024, help="the claim's size")
     parser.add_argument("--rounds", type=int, default=10, help="each updates as many bytes as the database has")
     parser.add_argument("--row-bytes", type=int, default=3900, help="the default fills one page")
-    parser.add_argument("--released", action="store_true", help="use a volume of release 961f5a10")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=arguments.directory) as temporary, contextlib.ExitStack() as stack:
         root = Path(temporary)
         stack.callback(unmount_below, root)
         sizes = arguments.mib * MIB, arguments.rounds, arguments.row_bytes
-        trio.run(lambda: measure(root, *sizes, released=arguments.released))
+        trio.run(measure, root, *sizes)
 
 
 if __name__ == "__main__":

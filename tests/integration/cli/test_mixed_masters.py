@@ -1,9 +1,8 @@
-"""Tests of `deploy` while real masters of the release 961f5a10 and of this one form a cluster."""
+"""Tests of `deploy` while real masters of the last release and of this version form a cluster."""
 
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -13,10 +12,10 @@ from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.support.cli.fixtures import Cli
 from tests.support.cli.known_images import record_images
-from tests.support.cli.released import VERSION, released_program
+from tests.support.cli.released import released_program
 from tests.support.ports import free_port
 
-DEPLOY, UNREACHABLE, TIMED_OUT = "deploy --image web:1 --port 80 --timeout 0s", 6, 7
+TIMED_OUT = 7
 
 
 class LoopbackMaster:
@@ -47,13 +46,13 @@ class LoopbackMaster:
     def wait_for(self, line: str) -> None:
         until(f"`{line}` succeeds", lambda: self.cli(line), holds=lambda result: result.exit_code == 0)
 
-    def refusal(self) -> str:
-        result = self.cli(DEPLOY)
-        assert result.exit_code == UNREACHABLE and not self.cli.ok("get deploy -o name"), result.output
-        return " ".join(result.output.split())
+    def deploy(self, name: str) -> None:
+        result = self.cli(f"deploy --image web:1 --name {name} --port 80 --timeout 0s")
+        assert result.exit_code == TIMED_OUT, result.output  # no pod can start, because there are no nodes
+        assert f"deployment.apps/{name} created" in result.output
 
 
-def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path: Path) -> None:
+def test_deploy_works_through_a_master_of_one_version_under_a_leader_of_the_other(tmp_path: Path) -> None:
     def roles() -> list[str]:
         return [each["role"] for each in json.loads(old.cli.ok("master list -o json"))["masters"]]
 
@@ -64,9 +63,8 @@ def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path:
         old.start(stack)
         old.run("kubeconfig", old.config, "-o", str(old.cli.kubeconfig))
         old.wait_for("get service kubernetes")
-        text = old.refusal()
-        assert old.address in text and "orchestr8 upgrade FILE" in text
-        assert old.cli(f"{DEPLOY} --dry-run").exit_code == UNREACHABLE  # a master plans it
+        record_images(old.cli, "web:1")
+        old.deploy("alone")
 
         token = old.cli.ok(f"master add m2 {new.address} --quiet").strip()
         (new.directory / "master.toml").touch()
@@ -74,12 +72,9 @@ def test_deploy_says_what_to_finish_first_and_works_under_a_new_leader(tmp_path:
         new.run("join", old.address, token, "--master", *new.identity, *paths)
         new.start(stack)
         until("m2 votes", roles, holds=["leader", "voter"].__eq__)
-        for each in (old, new):  # an old master does not tell clients that an invited master has joined
-            each.run("kubeconfig", each.config, "-o", str(each.cli.kubeconfig))
-        text = new.refusal()
-        assert f"the leader, m1, still runs version {VERSION}" in text
+        new.run("kubeconfig", new.config, "-o", str(new.cli.kubeconfig))
+        new.deploy("old-leader")
 
-        old.wait_for(re.findall(r"orchestr8 (master .*? m2)", text)[0])
-        record_images(new.cli, "web:1")
-        result = old.cli(DEPLOY)  # no pod can start, because there are no nodes
-        assert result.exit_code == TIMED_OUT and "deployment.apps/web created" in result.output, result.output
+        old.wait_for("master transfer-leadership --to m2")
+        until("m2 leads", roles, holds=["voter", "leader"].__eq__)
+        old.deploy("new-leader")

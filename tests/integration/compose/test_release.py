@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-from pathlib import Path
-
-from tests.cluster.faults.previous import unpacked_latest
-from tests.support.compose.samples import ENVIRON, EVERYTHING, SAMPLES, converted
+from tests.releases import read_json
+from tests.support.compose.samples import SAMPLES, converted
 
 
-def test_bare_workloads_equal_those_of_the_release(tmp_path: Path) -> None:
-    words = ("compose", "--project-directory", EVERYTHING, "--profile", "debug", "convert", "-o", "json")
-    done = subprocess.run([*unpacked_latest(tmp_path), *words], env=ENVIRON, cwd="/", capture_output=True, check=True)
-    items = json.loads(done.stdout)["items"]
-    released = {each["metadata"]["name"]: each for each in items if "template" in each.get("spec", {})}
+def test_bare_workloads_equal_those_of_the_release() -> None:
+    released = {each["metadata"]["name"]: each for each in read_json("175e209e", "compose-workloads.json")}
     ours = {each["metadata"]["name"]: each for each in converted(SAMPLES["everything"]).bare_workloads.values()}
     for each in released.values():
         del each["metadata"]["namespace"]

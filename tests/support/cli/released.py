@@ -1,18 +1,31 @@
-"""Run the command line and the master of an earlier release."""
+"""Run the last release beside this version, with this version's libraries.
+
+Its source is checked in, because a clone may lack the history. tests/releases/README.md says how to replace it.
+"""
 
 from __future__ import annotations
 
 import sys
+import tarfile
 from pathlib import Path
 
-from tests.cluster.faults import previous
+from tests.releases import RELEASES, fixture_path
 
-VERSION = previous.BINARY_RELEASES["961f5a10"].version
+COMMIT = RELEASES[-1]
+VERSION = "0.3.0+20270104190104.ge66592f1"
+VERSION_MODULE = f'VERSION = "{VERSION}"\nCOMMIT = DATE = ""\n'
+ARCHIVE = fixture_path(COMMIT, "source.tar.xz")
 
 
-def released_program(directory: Path, commit: str = "961f5a10") -> list[str]:
-    """Unpack the release, with the version that its build has, and return the command that runs its `orchestr8`."""
-    release = previous.BINARY_RELEASES[commit]
-    previous.extract_source(directory, release.archive)
-    (directory / "orchestr8/version.py").write_text(f'VERSION = "{release.version}"\nCOMMIT = DATE = ""\n')
-    return ["env", "-C", str(directory), sys.executable, "-m", "orchestr8"]
+def extract_source(directory: Path) -> None:
+    """Extract the release's source, with the version that its build has."""
+    with tarfile.open(ARCHIVE) as archive:
+        archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no filter argument
+        archive.extractall(directory)
+    (directory / "orchestr8/version.py").write_text(VERSION_MODULE)
+
+
+def released_program(directory: Path) -> list[str]:
+    """Unpack the release into ``directory``, and return the command that runs its `orchestr8`."""
+    extract_source(directory)
+    return ["env", f"PYTHONPATH={directory}", sys.executable, "-P", "-m", "orchestr8"]

@@ -23,8 +23,8 @@ its successor's first write. Most tests end by reading the records from the seco
   blackout
 - `test_rewinds`: the secondary, the primary and the only current copy are restored from a backup of their VM; a block
   differs; DRBD's metadata is damaged
-- `test_upgrade`: masters and workers of 961f5a10 are upgraded under writes, and the volume is converted; it runs
-  first, and the other tests reuse its cluster
+- `test_upgrade`: masters and workers of the last release are upgraded under writes; it runs first, and the other tests
+  reuse its cluster
 - `test_operations`: protect, grow (also automatically), snapshots, rollback, backup, drain, unprotect and delete;
   image pulls, closed ports and a host without DRBD
 - `test_planned_work`: planned work under load

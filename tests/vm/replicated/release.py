@@ -1,24 +1,18 @@
-"""The first release with replicated volumes, and the upgrade of a cluster from it to this source tree."""
+"""The last release, and the upgrade of a cluster from it to this source tree."""
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
-from tests.cluster.faults import previous
 from tests.install import dist
+from tests.support.cli.released import VERSION, released_program
 from tests.vm.qemu import Vm, until
 from tests.vm.replicated.cluster import VmCluster
-
-COMMIT = "961f5a10"
-VERSION = previous.BINARY_RELEASES[COMMIT].version
 
 
 def build(directory: Path) -> tuple[Path, list[str]]:
     """Return the release's binary for the VMs, and the command that runs the release on this machine."""
-    previous.extract_source(directory, previous.BINARY_RELEASES[COMMIT].archive)
-    (directory / "orchestr8/version.py").write_text(f'VERSION = "{VERSION}"\nCOMMIT = "{COMMIT}"\n')
-    return dist.released(COMMIT), ["env", f"PYTHONPATH={directory}", sys.executable, "-P", "-m", "orchestr8"]
+    return dist.released(), released_program(directory)
 
 
 def worker_version(cluster: VmCluster, vm: Vm) -> str:

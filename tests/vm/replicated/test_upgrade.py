@@ -1,11 +1,10 @@
-"""A cluster of the first release with replicated volumes is upgraded while a volume is written."""
+"""A cluster of the last release is upgraded while a volume is written."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
 
-from tests.vm.qemu import until
 from tests.vm.replicated import release, writers
 from tests.vm.replicated.cluster import MASTERS, VmCluster
 from tests.vm.replicated.workload import Workload, checked_workload
@@ -22,7 +21,7 @@ def staying_protected(workload: Workload) -> Iterator[None]:
     assert primary.run(breaks) == before
 
 
-def test_a_volume_stays_protected_during_an_upgrade_and_is_then_converted(released_cluster: VmCluster) -> None:
+def test_a_volume_stays_protected_during_an_upgrade(released_cluster: VmCluster) -> None:
     cluster = released_cluster
     assert {release.worker_version(cluster, vm) for vm in cluster.vms} == {release.VERSION}
     with checked_workload(cluster) as workload:
@@ -43,12 +42,3 @@ def test_a_volume_stays_protected_during_an_upgrade_and_is_then_converted(releas
 
         assert workload.verify_both_copies() == (primary, secondary)
         assert workload.checker.wait_for_writes() is instance, "the upgrade restarted the pod"
-
-        def explain() -> str:
-            return " ".join(cluster.cli("why", f"pvc/{workload.claim}", check=False).split())
-
-        until("the old layout is reported", lambda: "layout of an earlier version" in explain())
-        cluster.cli("volume", "move", workload.claim, "--convert", "--stop-pods")
-        workload.checker.wait_for_writes(replacing=instance)
-        workload.verify_both_copies()
-        until("the warning is gone", lambda: "layout of an earlier version" not in explain())

@@ -1,41 +1,28 @@
-"""Tests that an export imports whole and stays editable, although it holds objects that newer rules reject.
-
-Each release's own code admits the objects, and its own `export` writes the file. Release 40eb196 has no `export`, but
-its objects stay in the store after an upgrade.
-"""
+"""Tests that an export imports whole and stays editable, although it holds objects that newer rules reject."""
 
 from __future__ import annotations
 
 import functools
-import json
-import os
-import subprocess
-import sys
 from contextlib import asynccontextmanager
 
 import pytest
 import trio
+import yaml
 
 from orchestr8.api import kinds
 from orchestr8.api.core.events import Event
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.apiserver.admission.own_writes import OwnWriteAdmission
 from orchestr8.master.controller_registry import run_controllers
-from orchestr8.store.command import Key, Put, Txn
-from tests.cluster.faults import previous
+from tests.releases import fixture_path
 from tests.support.api.valid_objects import changed_json
 from tests.support.apiserver.admission.controller_pods import Beating
 from tests.support.apiserver.every_kind import path_of
 from tests.support.apiserver.kubectl import kubectl_for
-from tests.support.apiserver.versions.crontabs import CRONTABS, GROUP, crontab, definition, version
+from tests.support.apiserver.versions.crontabs import CRONTABS, GROUP, definition, version
 from tests.support.cli.history import typed
 from tests.support.history.cluster import BOB, MERGE, HistoryApi, establish_definitions
 
-ARCHIVES = {
-    "40eb196": previous.ARCHIVE,
-    "175e209e": previous.LATEST_ARCHIVE,
-    "961f5a10": previous.ARCHIVE.with_name("961f5a10.tar.xz"),
-}
 POD = "spec.template.spec"
 DANGLING = [{"name": "gone", "devicePath": "/dev/a"}]
 UNBOUNDED = {"rule": "self.all(a, self.all(b, a == b || a != b))"}
@@ -53,48 +40,6 @@ def changed(kind, name, path, value):
     return {**document, "metadata": {**document["metadata"], "name": name, "uid": name}}
 
 
-ACCEPTED_BY = {
-    "40eb196": [
-        changed("Deployment", "searches", f"{POD}.dnsConfig", {"searches": ["Corp.example"], "options": [{}]}),
-        changed("StatefulSet", "claims", f"{POD}.containers[0].resources.claims", [{"name": "gpu"}]),
-        changed("ReplicaSet", "sourceless", f"{POD}.resourceClaims", [{"name": "A_b"}]),
-        changed("Ingress", "port", "spec.defaultBackend.service.port.name", "HTTP"),
-        changed("Endpoints", "zone", "subsets[0].addresses[0].ip", "fe80::1%eth0"),
-    ],
-    "175e209e": [
-        changed("Pod", "device", "spec.containers[0].volumeDevices", DANGLING),
-        changed("Job", "devices", f"{POD}.containers[0].volumeDevices", DANGLING),
-        definition(version(spec=SCHEMA)),
-    ],
-}
-_ADMIT = """
-import json, os, sys
-from orchestr8.api import codec, validation
-from orchestr8.api.defaults import apply_defaults
-
-assert codec.__file__.startswith(os.getcwd()), codec.__file__
-objects = [apply_defaults(codec.from_builtins(each["kind"], each)) for each in json.load(sys.stdin)]
-assert not (errors := [cause for each in objects for cause in validation.validate_create(each)]), errors
-json.dump([json.loads(codec.encode(each)) for each in objects], sys.stdout)
-"""
-
-
-@pytest.fixture(scope="module")
-def releases(tmp_path_factory):
-    directories = {name: tmp_path_factory.mktemp(name) for name in ARCHIVES}
-    for name, directory in directories.items():
-        previous.extract_source(directory, ARCHIVES[name])
-    return directories
-
-
-@pytest.fixture(scope="module")
-def stored(releases):
-    """Return the objects as the releases stored them."""
-    run = functools.partial(subprocess.check_output, [sys.executable, "-c", _ADMIT])
-    outputs = (run(input=json.dumps(each).encode(), cwd=releases[name]) for name, each in ACCEPTED_BY.items())
-    return [document for output in outputs for document in json.loads(output)]
-
-
 @asynccontextmanager
 async def cluster(directory):
     api = HistoryApi()
@@ -105,27 +50,11 @@ async def cluster(directory):
         nursery.cancel_scope.cancel()
 
 
-async def export_with(source, documents, tmp_path):
-    """Return the export of a cluster that holds ``documents``, and a custom object that predates its schema's limit."""
-    file = tmp_path / "cluster.yaml"
-    async with cluster(tmp_path / "source") as (api, kubeconfig):
-        for each in documents:
-            api.write(each)
-        async with api.store.watch(0) as changes:
-            while (await api.call("GET", CRONTABS)).status != 200:
-                await anext(changes)
-        old = crontab(size=9) | {"metadata": {"name": "c", "namespace": "default"}}
-        put = Put(Key(f"CronTab.{GROUP}", "default", "c"), json.dumps(old).encode())
-        assert not api.store.commit(Txn("", (), (put,))).error
-        environment = {"PATH": os.defpath, "HOME": str(tmp_path), "KUBECONFIG": str(kubeconfig)}
-        await trio.run_process([sys.executable, "-m", "orchestr8", "export", file], cwd=source, env=environment)
-    return file
-
-
 @pytest.mark.parametrize("release", ["175e209e", "961f5a10"])
-async def test_export_imports_whole_and_its_objects_run_and_stay_editable(releases, stored, release, tmp_path):
-    file = await export_with(releases[release], stored, tmp_path)
+async def test_objects_that_newer_rules_reject_import_and_run_and_stay_editable(release, tmp_path):
+    file = fixture_path(release, "newer-rules.yaml")
     text = file.read_text()
+    stored = [each for each in yaml.safe_load_all(text) if each and each["kind"] not in ("CronTab", "Namespace")]
     async with cluster(tmp_path / "target") as (api, kubeconfig):
         cli, revision = functools.partial(typed, kubeconfig=kubeconfig), api.store.revision
         rejected = await cli("import -", stdin=text.partition("\n")[2], code=9)  # without the line that marks an export
@@ -140,8 +69,15 @@ async def test_export_imports_whole_and_its_objects_run_and_stay_editable(releas
         paths = [f"{path_of(each['kind'])}/{each['metadata']['name']}" for each in stored]
         for path in (*paths, f"{CRONTABS}/c"):
             await api.request("PATCH", path, {"metadata": {"labels": {"edited": "yes"}}}, content_type=MERGE)
-        await api.request("PATCH", paths[0], {"spec": {"minReadySeconds": 1}}, content_type=MERGE)
-        await api.request("PATCH", paths[-1], {"spec": {"names": {"shortNames": ["tab"]}}}, content_type=MERGE)
+        await api.request(
+            "PATCH", f"{path_of('Deployment')}/searches", {"spec": {"minReadySeconds": 1}}, content_type=MERGE
+        )
+        await api.request(
+            "PATCH",
+            f"{path_of('CustomResourceDefinition')}/crontabs.{GROUP}",
+            {"spec": {"names": {"shortNames": ["tab"]}}},
+            content_type=MERGE,
+        )
         await api.request("PATCH", f"{CRONTABS}/c", {"spec": {"tags": ["a"]}}, content_type=MERGE)
         await _wait_for_pods(api, {"searches", "claims", "sourceless", "devices", "device"})
 
@@ -162,7 +98,7 @@ async def _wait_for_pods(api, prefixes):
 
 async def test_import_is_no_way_around_validation_or_admission():
     api, path = HistoryApi(), f"{path_of('Pod')}?import=true&dryRun=All"
-    pod = ACCEPTED_BY["175e209e"][0]
+    pod = changed("Pod", "device", "spec.containers[0].volumeDevices", DANGLING)
     await api.grant("bob", "cluster-admin", "default")  # full access, but only in one namespace
     assert (await api.call("POST", path, pod, who=BOB)).status == 422
     assert (await api.call("POST", path.replace("import=true&", ""), pod)).status == 422

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import subprocess
-import sys
 from typing import Any
 
 import pytest
@@ -23,7 +21,7 @@ from orchestr8.api.validation import objects
 from orchestr8.master.apiserver.admission.own_writes import OwnWriteAdmission
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.controller_registry import run_controllers
-from tests.cluster.faults import previous
+from tests.releases import read_json
 from tests.support.api.valid_objects import changed_json
 from tests.support.apiserver.admission.controller_pods import PODS, Beating
 from tests.support.apiserver.local_api import Api
@@ -55,20 +53,6 @@ CASES: dict[str, tuple[str, str, Any]] = {
     "Node": ("Node", "spec.podCIDRs", [SCOPED_ADDRESS]),
 }
 
-_ADMIT_WITH_RELEASE = """
-import json, os, sys
-from orchestr8.api import codec, validation
-from orchestr8.api.defaults import apply_defaults
-
-assert codec.__file__.startswith(os.getcwd()), codec.__file__
-stored = {}
-for name, (kind, manifest) in json.load(sys.stdin).items():
-    obj = apply_defaults(codec.from_builtins(kind, manifest))
-    assert not validation.validate_create(obj), (name, validation.validate_create(obj))
-    stored[name] = codec.encode(obj).decode()
-json.dump(stored, sys.stdout)
-"""
-
 
 def manifest_of(case: str) -> dict[str, Any]:
     kind = kinds.by_name(CASES[case][0])
@@ -78,13 +62,10 @@ def manifest_of(case: str) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """Return each case as the release's own code defaults, validates and encodes it."""
-    source = tmp_path_factory.mktemp("release")
-    previous.extract_source(source)
-    manifests = json.dumps({case: (CASES[case][0], manifest_of(case)) for case in CASES})
-    printed = subprocess.check_output([sys.executable, "-c", _ADMIT_WITH_RELEASE], input=manifests.encode(), cwd=source)
-    return {case: codec.decode(CASES[case][0], text.encode()) for case, text in json.loads(printed).items()}
+def released() -> dict[str, Any]:
+    """Return each case as the release's own code defaulted, validated and encoded it."""
+    stored = read_json("40eb196", "newer-rules.json")
+    return {case: codec.decode(CASES[case][0], json.dumps(stored[case]).encode()) for case in CASES}
 
 
 def store(api: Api, obj: Any) -> str:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 import math
 import re
-import subprocess
-import sys
 
-import msgspec
 import pytest
 import trio
 import yaml
@@ -24,7 +22,6 @@ from orchestr8.master.operations import controller
 from orchestr8.master.state.batches import put
 from orchestr8.store.command import Txn
 from tests import ROOT
-from tests.cluster.faults import previous
 from tests.support.history.cluster import BOB, MERGE, VIEWER
 from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, ROLLBACK, OperatedApp
@@ -266,34 +263,16 @@ async def test_restored_state_does_not_replay_an_operation(world, autojump_clock
     assert (world.data[:1], world.is_locked) == (newer, False)
 
 
-@pytest.fixture(scope="module")
-def locked_by_release(tmp_path_factory):
-    """Return a function that returns a volume's annotations after the release 961f5a10 has locked it."""
-    directory = tmp_path_factory.mktemp("release")
-    previous.extract_source(directory, previous.ARCHIVE.with_name("961f5a10.tar.xz"))
-    script = """if True:
-        import datetime, json, sys, types, msgspec
-        from orchestr8.api.storage.volume import PersistentVolume
-        from orchestr8.master.state.data_rollback import unfinished_rollback
-        from orchestr8.master.volumes import lock_steps
-        from orchestr8.master.volumes.rollback import steps
-        volume, (mark, now) = msgspec.json.decode(sys.stdin.read(), type=PersistentVolume), sys.argv[1:]
-        view = types.SimpleNamespace(get=lambda *key: volume)
-        lock_steps.put_step = steps.put_step = lambda volumes: print(json.dumps(volumes[0].metadata.annotations))
-        if record := unfinished_rollback(volume):
-            steps.take_over_step(view, [volume], mark, record)
-        else:
-            lock_steps.hold_step(view, [volume], mark, datetime.datetime.fromisoformat(now))
-    """
-
-    def run(world, mark):
-        command = [sys.executable, "-c", script, mark, world.deps.clock.now().isoformat()]
-        return json.loads(subprocess.check_output(command, input=msgspec.json.encode(world.volume), cwd=directory))
-
-    return run
+def locked_by_release(world, mark):
+    """Return a volume's annotations as release 961f5a10 locked it. Its record of a rollback had no revision."""
+    annotations, until = dict(world.volume.metadata.annotations), world.deps.clock.now() + dt.timedelta(seconds=30)
+    if record := annotations.get("orchestr8.io/rollback"):
+        fields = {name: value for name, value in json.loads(record).items() if name != "storeRevision"}
+        annotations["orchestr8.io/rollback"], until = json.dumps(fields), dt.datetime(9999, 1, 1, tzinfo=dt.UTC)
+    return annotations | {"orchestr8.io/busy": f"{until.isoformat()} {mark}"}
 
 
-async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autojump_clock, locked_by_release):
+async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autojump_clock):
     before = world.data
     world.annotate(world.volume, locked_by_release(world, "restore-x7k2p"))
     assert world.is_locked
@@ -303,9 +282,7 @@ async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autoju
 
 
 @pytest.mark.parametrize("is_template_set", [False, True])
-async def test_rollback_that_release_961f5a10_left_locked_is_settled(
-    world, autojump_clock, locked_by_release, is_template_set
-):
+async def test_rollback_that_release_961f5a10_left_locked_is_settled(world, autojump_clock, is_template_set):
     await world.migrate()
     migrated = world.data
     await world.request("POST", OPERATIONS, manifest("Rollback", "deployment/app"))

@@ -25,7 +25,7 @@ from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start
+from tests.support.disks import FullDatabase, keeping, start, unpack_released_volume
 from tests.support.units.restrictions import call_restricted
 
 SMALL = VolumeLayout(fs_type=BTRFS, size_bytes=16 * MIB)
@@ -38,11 +38,6 @@ def root(tmp_path: Path) -> Iterator[Path]:
     unmount_below(tmp_path)
     for image in list(tmp_path.rglob("*.img")):
         image.unlink()
-
-
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> ReleasedWorker:
-    return ReleasedWorker(tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture
@@ -170,12 +165,11 @@ async def test_writes_in_the_page_cache_count_as_used_space(root: Path) -> None:
     assert await volumes.disks.wait_until_low_on_space("pv", 0)
 
 
-async def test_released_volume_is_reported_and_every_way_of_filling_one_converts_it(
-    root: Path, release: ReleasedWorker
-) -> None:
-    (row := release.open_volume(root, SMALL.size_bytes) / "row").write_text("first")
-    run("chattr", "+c", row)  # NOCOW files cannot have this attribute
+async def test_released_volume_is_reported_and_every_way_of_filling_one_converts_it(root: Path) -> None:
+    unpack_released_volume(root, BTRFS)
     volumes = start(root)
+    (row := await create(volumes) / "row").write_text("first")
+    run("chattr", "+c", row)  # NOCOW files cannot have this attribute
     async with keeping(volumes, SMALL) as sent:
         await until(lambda: sent)
     assert sent[0] == OUTDATED_LAYOUT
@@ -194,26 +188,11 @@ async def test_released_volume_is_reported_and_every_way_of_filling_one_converts
     assert await volumes.disks.has_outdated_layout("pv") is False and is_nocow(files / "new")
 
 
-async def test_released_worker_mounts_grows_and_rolls_back_the_new_layout(root: Path, release: ReleasedWorker) -> None:
-    volumes = start(root)
-    (await create(volumes) / "row").write_text("first")
-    await snapshot(volumes, "a1")
-    unmount_below(root)
-    assert await volumes.disks.has_outdated_layout("pv") is None
-    steps = (
-        "trio.run(volumes.disks.grow, GrowRequest(name='pv', layout=size)); "
-        "trio.run(volumes.disks.roll_back, SnapshotReference(volume='pv', id='a1')); (files / 'new').write_text('a')"
-    )
-    files = release.open_volume(root, 300 * MIB, then=steps)
-    assert (files / "row").read_text() == "first" and is_nocow(files / "new")
-    assert VolumeSpace.measure(files).free_bytes > 500 * MIB
-
-
 @pytest.mark.parametrize("is_released", [False, True])
-async def test_space_is_reserved_on_a_btrfs_host(btrfs_host: Path, release: ReleasedWorker, is_released: bool) -> None:
+async def test_space_is_reserved_on_a_btrfs_host(btrfs_host: Path, is_released: bool) -> None:
     layout = VolumeLayout(fs_type=EXT4, size_bytes=MIB)  # it overwrites the same blocks of the image
     if is_released:
-        release.open_volume(btrfs_host, layout.size_bytes, EXT4)
+        unpack_released_volume(btrfs_host, EXT4)
     volumes = start(btrfs_host)
     files = await create(volumes, layout)
     assert await volumes.disks.has_outdated_layout("pv") is is_released
@@ -290,13 +269,10 @@ async def test_nested_subvolume_fails_every_operation_that_would_leave_it_out(ro
     assert list(root.rglob("*.img")) == []
 
 
-async def test_released_snapshot_that_lacks_a_subvolume_is_not_restored(root: Path, release: ReleasedWorker) -> None:
-    steps = (
-        "import subprocess; subprocess.run(['btrfs', '-q', 'subvolume', 'create', files / 'lib'], check=True); "
-        "trio.run(volumes.disks.create_snapshot, SnapshotRequest(volume='pv', id='old')); (files / 'lib').rmdir()"
-    )
-    release.open_volume(root, SMALL.size_bytes, then=steps)
-    disks = start(root).disks
+async def test_released_snapshot_that_lacks_a_subvolume_is_not_restored(root: Path) -> None:
+    unpack_released_volume(root, BTRFS)
+    await create(volumes := start(root))
+    disks = volumes.disks
     with pytest.raises(VolumeFailed, match="lacks the data of the btrfs subvolume 'lib'"):
         await disks.roll_back(SnapshotReference(volume="pv", id="old"))
     with pytest.raises(VolumeFailed, match="lacks the data of the btrfs subvolume 'lib'"):
