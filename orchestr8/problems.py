@@ -205,7 +205,9 @@ def shown(problems: Iterable[Problem]) -> list[Problem]:
 
     Fewer are shown of those that differ only in their host.
     """
-    counts, omitted, repeats = Counter[str](), Counter[str](), Counter[tuple[str, str]]()
+    counts = Counter[str]()
+    omitted = Counter[str]()
+    repeats = Counter[tuple[str, str]]()
     kept = []
     omitted_failures = set()
     for each in problems:

@@ -24,7 +24,8 @@ PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
 BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollback", "Release"
 WATCH = "Watch"  # follows a Release, and has its parameters
-DATABASE_UPGRADE, DATABASE_RESTORE = "DatabaseUpgrade", "DatabaseRestore"
+DATABASE_UPGRADE = "DatabaseUpgrade"
+DATABASE_RESTORE = "DatabaseRestore"
 REWIND, REWIND_POINT_PREFIX = "Rewind", "rewind-"
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint

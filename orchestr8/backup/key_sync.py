@@ -65,7 +65,9 @@ def publish_key(view: View, own: RecoveryKey, uid: str, now: dt.datetime) -> Txn
     The first writer wins: Conflict or AlreadyExists means that another master has stored a key.
     """
     fresh = Secret(
-        metadata=ObjectMeta(name=KEY_NAME, namespace=NAMESPACE), type=KEY_TYPE, data={_FIELD: own.text().encode()}
+        metadata=ObjectMeta(name=KEY_NAME, namespace=NAMESPACE),
+        type=KEY_TYPE,
+        data={_FIELD: own.text().encode()},
     )
     return _put(view, fresh, uid, now)
 

@@ -39,7 +39,9 @@ from orchestr8.master.ingress.holds import run_holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
-_STOP_SECONDS, _START_SECONDS, _RESEND_SECONDS = 120.0, 300.0, 5.0
+_STOP_SECONDS = 120.0
+_START_SECONDS = 300.0
+_RESEND_SECONDS = 5.0
 
 
 class UpgradeParameters(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

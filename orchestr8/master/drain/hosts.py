@@ -128,7 +128,9 @@ def unexplained_absence(view: View) -> str:
 
 def outage_warnings(view: View, node: Node, masters: Sequence[Master]) -> Iterator[str]:
     """Describe what is unavailable while the host reboots."""
-    name, voters, nodes = node.metadata.name, voters_of(masters), view.list(Node)
+    name = node.metadata.name
+    voters = voters_of(masters)
+    nodes = view.list(Node)
     if len(nodes) == 1:
         yield f"{name} is the only node, so all applications are down while it reboots"
     elif pinned := [pod for pod in view.pods_on(name) if not pod.has_finished and is_pinned(view, pod, nodes)]:

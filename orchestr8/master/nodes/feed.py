@@ -81,7 +81,8 @@ class Feed:
         self.due.set()
 
     def full_state(self, view: View, public: PublicObjects) -> list[AssignmentsMessage]:
-        self.needs_full_state, self.sent_revision = False, view.revision
+        self.needs_full_state = False
+        self.sent_revision = view.revision
         own = self.assigned.full_state(view)
         return with_packs(public.full_state(view), own, view.revision)
 
@@ -228,7 +229,8 @@ class Feeds:
 
     def _resync_all(self) -> None:
         self._peers.forget()
-        self._public, self._marked_revision = PublicObjects(), self._store.revision
+        self._public = PublicObjects()
+        self._marked_revision = self._store.revision
         for feed in self._all():
             feed.mark_all()
 

@@ -52,7 +52,9 @@ class RuleConfirmations:
     """Collects the revisions of the nodes' Service rules. ``run`` must be running."""
 
     def __init__(self, store: NodeStore, sessions: WorkerSessions, sent_revision: Callable[[str], int | None]) -> None:
-        self._store, self._sessions, self._sent_revision = store, sessions, sent_revision
+        self._store = store
+        self._sessions = sessions
+        self._sent_revision = sent_revision
         self._workers: dict[str, _Worker] = {}
         self._awaited = 0  # the highest revision that a caller on this master has waited for
         self._requested = 0  # the same for all masters

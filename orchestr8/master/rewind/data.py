@@ -76,7 +76,8 @@ class ClaimVersions:
     async def read(self) -> ClaimVersions:
         api = self._api
         for volume in api.view.list(PersistentVolume):
-            owner, is_deleted = volume.spec.claim_ref, volume.spec.persistent_volume_reclaim_policy == "Delete"
+            owner = volume.spec.claim_ref
+            is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
             is_own = owner is not None and (owner.namespace, owner.name) == (api.namespace, self._claim)
             if is_own and is_deleted and volume != self._volume:
                 raise Unavailable(f"a volume of claim {self._claim} is still being deleted or bound: try again")
@@ -98,7 +99,8 @@ class ClaimVersions:
         # A later change would have caused another periodic snapshot.
         if best and (best.info.is_periodic or (at - best.at).total_seconds() <= PERIODIC_SNAPSHOT_SECONDS):
             return self._from_snapshot(best)
-        api, found = self._api, [self._from_snapshot(best)] if best else []
+        api = self._api
+        found = [self._from_snapshot(best)] if best else []
         if read_target(api.view) is not None:
             for each in await list_backups(api.view, api.deps.sessions, api.namespace, self._claim, self._volume):
                 is_foreign = is_of_earlier_namespace(api.view, api.namespace, each, self._volume)

@@ -361,7 +361,8 @@ class AssignmentStore:
 
     async def _save(self) -> int:
         """Return the number of bytes that were saved."""
-        data, security = self._assignments.dump(), self._assignments.settings().spec.security
+        data = self._assignments.dump()
+        security = self._assignments.settings().spec.security
         try:
             await self._host.save_encrypted(ASSIGNMENTS_FILE, data, security.encryption_key_generation or FIRST)
         except VolumeFailed as error:

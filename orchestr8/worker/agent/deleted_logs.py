@@ -232,7 +232,8 @@ class DeletedLogs:
         with trio.move_on_after(_COPY_WAIT_SECONDS):
             for copied in [event for event, uid in self._copies.items() if uid == namespace_uid]:
                 await copied.wait()
-        retention, now = self._retention(), self._clock.settled_now().timestamp()
+        retention = self._retention()
+        now = self._clock.settled_now().timestamp()
         runs = defaultdict[tuple[str, str], list[KeptPart]](list)
         for part in self._parts.values():
             if part.namespace_uid == namespace_uid and not retention.has_expired(part, now):

@@ -92,7 +92,8 @@ class Outbox:
     def usage(self, report: node_rpc.NodeUsage) -> None:
         """Queue the resource usage. Only the newest is sent, once. A large cluster gets fewer reports."""
         if trio.current_time() >= self._usage_due_at:
-            self._usage, self._usage_due_at = report, trio.current_time() + self.patience_seconds
+            self._usage = report
+            self._usage_due_at = trio.current_time() + self.patience_seconds
             self._woken.set()
 
     def volume(self, report: node_rpc.VolumeDirectoryReport) -> None:

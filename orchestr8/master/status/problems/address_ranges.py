@@ -15,8 +15,10 @@ _WARNING_FRACTION = 0.8
 
 def pod_range_problems(view: View, cluster_cidr: str) -> Iterator[Problem]:
     """Report a range that is mistyped or nearly full. Nodes keep their subnets in a wider range."""
-    network, nodes = parse_network(cluster_cidr), view.list(Node)
-    total, subject = 2 ** (NODE_PREFIX - network.prefixlen), f"the pod range {network}"
+    network = parse_network(cluster_cidr)
+    nodes = view.list(Node)
+    total = 2 ** (NODE_PREFIX - network.prefixlen)
+    subject = f"the pod range {network}"
     if outside := nodes_outside(nodes, cluster_cidr):
         cause = f"{subject} does not contain {outside[0].spec.pod_ranges[0]}, the subnet of {outside[0].metadata.name}"
         yield _problem("PodRangeUnsuitable", cause, "cluster_cidr to a range that contains the old one")

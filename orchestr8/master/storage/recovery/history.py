@@ -86,7 +86,9 @@ async def read_history(
     deps: FeatureDeps, requester: Identity | None, namespace: str, claims: Sequence[str]
 ) -> DataHistory:
     """Return what the requester may restore. The claims need not exist."""
-    view, now, archives = deps.store.view(), deps.clock.now(), {}
+    view = deps.store.view()
+    now = deps.clock.now()
+    archives = {}
 
     async def read(claim: str) -> None:
         sources.check_claim_name(namespace, claim)
@@ -111,13 +113,15 @@ async def read_archive(deps: FeatureDeps, namespace: str, claim: str, backups: S
         return ClaimArchive(claim, backups)
     view, state = deps.store.view(), restic_rpc.WalState()
     volume = sources.present_volume(view, namespace, claim)
-    repository, node = target_repository(view, volume_repository(namespace, claim)), wal_node(view, volume)
+    repository = target_repository(view, volume_repository(namespace, claim))
+    node = wal_node(view, volume)
     if node and volume is not None and is_archived(view, volume):
         request = restic_rpc.WalUploadRequest(volume.metadata.name, repository)
         with trio.move_on_after(_FLUSH_SECONDS), suppress(Orchestr8Error):  # the earlier times are still usable
             while (state := await call_restic(deps.sessions, node, restic_rpc.WAL_UPLOAD, request)).behind_since:
                 pass
-    uploads, now = await _uploads(deps, node, restic_rpc.wal_repository(repository)), deps.clock.now()
+    uploads = await _uploads(deps, node, restic_rpc.wal_repository(repository))
+    now = deps.clock.now()
     return ClaimArchive(claim, backups, [each for each in uploads if not is_future(each.at, now)], state.head)
 
 

@@ -141,7 +141,8 @@ class ClaimRestore:
 
     async def fill(self, params: RestoreParameters, progress: Progress) -> None:
         """Restore a backup as one step of another operation, while no pod uses the claim."""
-        deps, (source, to) = self._deps, await self._resolve(params, progress, is_preview=False)
+        deps = self._deps
+        source, to = await self._resolve(params, progress, is_preview=False)
         if source.backup is None:
             raise BadRequest("the source must be a backup")
         manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
@@ -311,7 +312,9 @@ class ClaimRestore:
         await refill_csi_volume(run, claim, self._repository(params), source.backup, source.plan)
 
     def _with_backup(self, plan: RestorePlan, point: RecoveryPoint, note: str, params: RestoreParameters) -> _Source:
-        view, (namespace, name), backup = self._deps.store.view(), self._origin(params), point.backup
+        view = self._deps.store.view()
+        namespace, name = self._origin(params)
+        backup = point.backup
         claim, volume = view.get(PersistentVolumeClaim, namespace, name), sources.present_volume(view, namespace, name)
         plan = msgspec.structs.replace(
             plan,
