@@ -1,4 +1,4 @@
-"""Test that the last release's own `orchestr8 upgrade` installs this version, and that a rollback works."""
+"""Test that the last release's own `orchestr8 upgrade` installs this version unless a host is older, and rolls back."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ spec:
   containers:
     - {name: main, image: "localhost/busybox:1", imagePullPolicy: Never, command: [/busybox, sleep, "9999"]}
 """
+OFFLINE_NODE = "{apiVersion: v1, kind: Node, metadata: {name: w9}, status: {nodeInfo: {kubeletVersion: v0.2.0}}}"
 _SECONDS = 900
 
 
@@ -47,6 +48,13 @@ def test_release_upgrades_itself_and_rolls_back_with_its_pod_running(
 
         host.put(dist.built(), FILE)
         ((_, upgrade),) = readme.counted("upgrade of everything")
+        host.run("orchestr8", "create", "-f", "-", input=OFFLINE_NODE)
+        refused = host.run("bash", "-c", f"cd; {upgrade}", check=False, timeout_seconds=_SECONDS)
+        assert refused.returncode == 1 and f"rolled back to {old}" in refused.stderr
+        assert "w9: offline with 0.2.0" in refused.stderr and "upgrade to 0.3.0 first" in refused.stderr
+        assert containers(host) == running
+        host.run("orchestr8", "node", "remove", "w9", "--yes")
+
         for line, version in ((upgrade, dist.version()), ("orchestr8 upgrade --rollback", old)):
             done = host.run("bash", "-c", f"cd; {line}", timeout_seconds=_SECONDS)
             assert f"done: every host runs {version}\n" in done.stdout

@@ -10,15 +10,19 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.meta import ObjectMeta
 from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.files import Options
 from orchestr8.compose.from_docker.containers import DockerContainer, DockerImage, DockerInventory, DockerVolume
 from orchestr8.compose.from_docker.plan import TakeoverPlan, TakeoverTarget, plan_takeover
-from orchestr8.compose.from_docker.traefik import find_routes, route_objects, setup_object
+from orchestr8.compose.from_docker.traefik import ROUTE_LABEL, find_routes, route_objects, setup_object
 from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, read_setup
 from orchestr8.compose.objects import Notes
 from orchestr8.compose.project import load, read_local
 from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.migrations.table import convert_request
+from tests.support.store.build import filled
 
 pytestmark = pytest.mark.usefixtures("directory")
 
@@ -99,7 +103,7 @@ WITH_DATA = container("web", Mounts=[volume("data", "/data")])
         ),
         ({}, [container("web", HostConfig={"AutoRemove": True})], "Docker would delete shop-web-1"),
         ({"ports": ["127.0.0.1:8080:80"]}, [container("web")], "published on 127.0.0.1:8080"),
-        ({"ports": ["80:80"], "labels": HOST}, [container("web")], "port 80, which Ingress needs"),
+        ({"ports": ["80:80"], "labels": HOST}, [container("web"), proxy()], "port 80, which Ingress needs"),
         ({"labels": HOST}, [container("web"), proxy(), container("web", "blog", BLOG)], "also serves blog-web-1"),
         ({"labels": HOST}, [container("web"), proxy(address="100.64.0.1")], "not port 80 or 443 of every"),
     ],
@@ -244,8 +248,10 @@ def test_traefik_2_has_lists_of_hosts() -> None:
 
 def test_a_setup_of_release_0_2_updates_its_ingresses_in_place_and_longest_path_first() -> None:
     plan({"labels": HOST | ADMIN}, container("web"), proxy())
+    data = {"setup.json": b'{"settings":{},"middlewares":{},"exposedPorts":{"web":["80/tcp"]}}'}
+    secret = Secret(metadata=ObjectMeta(labels={ROUTE_LABEL: "shop"}), data=data)
     stored = msgspec.json.decode(
-        b'{"settings":{},"middlewares":{},"exposedPorts":{"web":["80/tcp"]}}', type=TraefikSetup
+        convert_request("Secret", secret, filled().view()).data["setup.json"], type=TraefikSetup
     )
     routes = find_routes(load(Options()), stored, Notes())
     assert [(each.url, each.has_http, each.ingress_name) for each in routes] == [
