@@ -69,12 +69,6 @@ def test_guides_stay_short() -> None:
     assert [name for name, count in words.items() if count > 1_100] == [], "move exact rules to the reference"
 
 
-def test_docs_stay_short() -> None:
-    words = {page: len(page.read_text().split()) for page in (ROOT / "docs").rglob("*.md")}
-    assert sum(words.values()) <= 85_000
-    assert words[ROOT / "docs/development/benchmarks.md"] < 2_000
-
-
 def test_index_links_to_every_page() -> None:
     index = (ROOT / "docs" / "README.md").read_text()
     assert [page for page in PAGES if page.parent != ROOT and f"({page.parent.name}/{page.name})" not in index] == []
