@@ -18,6 +18,8 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.rollback import notes
 from orchestr8.master.storage.rollback.claims import (
+    RECONNECT_SECONDS,
+    RETRY_SECONDS,
     Failures,
     create_snapshots,
     describe_failures,
@@ -29,7 +31,6 @@ from orchestr8.master.volume_rules.data_rollback import unfinished_rollback
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.store.plan import PlannedEvent
 
-_RECONNECT_SECONDS, _RETRY_SECONDS = 3.0, 0.25
 _LIST_SECONDS = 5.0
 _CREATE_SECONDS = 15.0
 _UPCOMING = "upcoming"  # key in a note: the images of a BEFORE_MIGRATION request
@@ -74,7 +75,7 @@ async def take_restore_point(
     # During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback.
     available = [each for each in claims if unfinished_rollback(each.volume) is None]
     failures = {each.claim.metadata.name: "it is being rolled back" for each in claims if each not in available}
-    with extend_deadline(_RECONNECT_SECONDS + _LIST_SECONDS + _CREATE_SECONDS):
+    with extend_deadline(RECONNECT_SECONDS + _LIST_SECONDS + _CREATE_SECONDS):
         existing, unreachable = await _list_once_connected(deps, available)
         failures |= unreachable
         held = list(existing.values())
@@ -103,13 +104,13 @@ async def _list_once_connected(
     deps: FeatureDeps, claims: Sequence[BoundClaim]
 ) -> tuple[dict[str, list[SnapshotInfo]], Failures]:
     """List the snapshots, and give a ready node time to reconnect, because its master may just have died."""
-    deadline = trio.current_time() + _RECONNECT_SECONDS
+    deadline = trio.current_time() + RECONNECT_SECONDS
     while True:
         existing, unreachable = await list_snapshots(deps, claims, _LIST_SECONDS)
         may_return = any(each.node.is_ready and each.claim.metadata.name in unreachable for each in claims)
-        if not may_return or trio.current_time() + _RETRY_SECONDS >= deadline:
+        if not may_return or trio.current_time() + RETRY_SECONDS >= deadline:
             return existing, unreachable
-        await trio.sleep(_RETRY_SECONDS)
+        await trio.sleep(RETRY_SECONDS)
 
 
 def _was_taken_for(held: Sequence[Sequence[SnapshotInfo]], workload: notes.Workload, added: Collection[str]) -> bool:

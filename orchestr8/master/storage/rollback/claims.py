@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 import trio
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.events import record_events
@@ -24,6 +25,7 @@ from orchestr8.store.view import View
 Failures = dict[str, str]  # reasons by claim name
 _CONCURRENT_REQUESTS = 16
 _EVENT_SECONDS = 2.0
+RECONNECT_SECONDS, RETRY_SECONDS = 3.0, 0.25  # for a node whose master has just died
 
 
 def snapshot_claims(view: View, namespace: str) -> tuple[list[BoundClaim], Failures]:
@@ -50,11 +52,24 @@ async def call_nodes(
     method: RpcStream[Params, None, Received],
     request: Callable[[str], Params],
     seconds: float,
+    *,
+    reconnect_seconds: float = 0.0,
 ) -> tuple[dict[str, Received], Failures]:
-    """Send ``request(volume name)`` to the node of each claim. Return the responses and failures by claim name."""
+    """Send ``request(volume name)`` to the node of each claim. Return the responses and failures by claim name.
+
+    For ``reconnect_seconds``, a request is repeated if the node is unavailable, so it must then be idempotent.
+    """
     responses: dict[str, Received] = {}
     failures: Failures = {}
     limiter = trio.CapacityLimiter(_CONCURRENT_REQUESTS)
+
+    async def send(node: str, params: Params) -> Received:
+        deadline = trio.current_time() + reconnect_seconds
+        while trio.current_time() < deadline:
+            with suppress(Unavailable):
+                return await call_node(deps.sessions, node, method, params)
+            await trio.sleep(RETRY_SECONDS)
+        return await call_node(deps.sessions, node, method, params)
 
     async def call(bound: BoundClaim) -> None:
         name, node = bound.claim.metadata.name, bound.node.metadata.name
@@ -64,7 +79,7 @@ async def call_nodes(
         with trio.move_on_after(seconds) as timeout:
             try:
                 async with limiter:
-                    responses[name] = await call_node(deps.sessions, node, method, request(bound.volume.metadata.name))
+                    responses[name] = await send(node, request(bound.volume.metadata.name))
             except Orchestr8Error as error:
                 failures[name] = error.message
         if timeout.cancelled_caught:
@@ -94,7 +109,7 @@ async def create_snapshots(
     def request(volume: str) -> SnapshotRequest:
         return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)
 
-    _, failures = await call_nodes(deps, claims, SNAPSHOT_CREATE, request, seconds)
+    _, failures = await call_nodes(deps, claims, SNAPSHOT_CREATE, request, seconds, reconnect_seconds=RECONNECT_SECONDS)
     return snapshot, failures
 
 

@@ -25,6 +25,7 @@ from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.storage.rollback.automatic import snapshot_before_update
 from orchestr8.store.command import Delete, Txn
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.support.apiserver.read_access import ANN, RBAC
 from tests.support.history.cluster import MERGE, deployment
 from tests.support.operations import lead
@@ -261,10 +262,17 @@ async def test_silent_node_delays_the_change_and_causes_a_warning_and_an_event(l
     assert "b" in (await live.request("GET", f"{ROLLBACK}/deployments/app"))["skipped"]
 
 
+async def test_snapshot_is_requested_again_after_a_lost_connection(live, node, autojump_clock):
+    await live.create(deployment("app", "app:1"))
+    node.faults["snapshot.create", "b"] = Unavailable("n1 has closed the connection")
+    assert (await set_image(live, "deployments/app", "app:2")).warnings == []
+    assert len(node.snapshots["b"]) == 1 and node.snapshots["a"].keys() == node.snapshots["b"].keys()
+
+
 @pytest.mark.parametrize("method", ["snapshot.create", "snapshot.roll_back"])
 async def test_failure_on_one_volume_changes_nothing(live, node, autojump_clock, method):
     workload = await migrate(live, node)
-    node.faults[method, "b"] = Unavailable("the disk is full")
+    node.faults[method, "b"] = VolumeFailed("the disk is full")
     assert "the disk is full" in (await roll_back(live, workload))["error"]["message"]
     await live.rest(30)
     assert (images(live), node.data, locked(live)) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"}, [])
