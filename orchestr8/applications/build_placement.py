@@ -5,7 +5,7 @@ from __future__ import annotations
 import collections
 from collections.abc import Sequence
 
-from orchestr8.api.images.builds import BUILD_FEATURE, BUILDKIT_FEATURE, CONFINED_FEATURE, CONFINED_NEEDS, LOCAL_HINT
+from orchestr8.api.images.builds import CONFINED_FEATURE, CONFINED_NEEDS
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
@@ -29,13 +29,10 @@ def choose_architecture(nodes: Sequence[Document], previous: str) -> str:
     return counts.most_common(1)[0][0] if counts else "amd64"
 
 
-def choose_node(
-    nodes: Sequence[Document], architecture: str, previous: str, needs: str = "", *, is_untrusted: bool = False
-) -> Document:
+def choose_node(nodes: Sequence[Document], architecture: str, previous: str, *, is_untrusted: bool = False) -> Document:
     """Prefer the previous node for its cache, and then the node with the most memory. Raises CannotBuild.
 
-    ``needs`` names an action of this build that only a node with BUILDKIT_FEATURE can perform. An untrusted build
-    needs a node that confines it, and any other build prefers one.
+    An untrusted build needs a node that confines it, and any other build prefers one.
     """
     available = [each for each in nodes if _is_available(each) and _architecture(each) == architecture]
     if not available:
@@ -45,18 +42,10 @@ def choose_node(
             f"cannot build: no {architecture} node can run a build in a user namespace, which needs {CONFINED_NEEDS}",
             "ask an administrator to deploy the directory, or deploy an image from a registry",
         )
-    feature = BUILDKIT_FEATURE if needs else BUILD_FEATURE
-    capable = [each for each in available if feature in (each["status"].get("declaredFeatures") or ())]
-    if not capable:
-        raise upgrade_needed("the nodes run", needs or "build images")
     return max(
-        capable,
+        available,
         key=lambda each: (not _is_tainted(each), _confines(each), each["metadata"]["name"] == previous, _memory(each)),
     )
-
-
-def upgrade_needed(subject: str, action: str = "build images") -> CannotBuild:
-    return CannotBuild(f"{subject} a version that cannot {action}", f"run `orchestr8 upgrade`, or {LOCAL_HINT}")
 
 
 def _architecture(node: Document) -> str:

@@ -10,8 +10,6 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.images.loaded_image import ImageBlob
 
-BUILD_FEATURE = "ImageBuilds"  # declared by a node that can build images
-BUILDKIT_FEATURE = "BuildKitSyntax"  # declared by a node that takes build secrets and rewrites Dockerfiles
 CONFINED_FEATURE = "ConfinedBuilds"  # declared by a node that can run a builder in a user namespace
 CONFINED_NEEDS = "a worker outside LXC, Linux 5.19, and Podman storage on ext4, XFS or Btrfs"
 BUILD_LABEL = "orchestr8.io/build"  # on a build pod, and on a LoadedImage that is deleted once nothing uses it

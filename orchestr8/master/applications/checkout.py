@@ -163,9 +163,8 @@ async def _prepare_build(
     if node:
         await reuse_image(session, name)
     else:
-        needs = "use build secrets" if build.secrets else packed.rewrite and f"build {packed.rewrite}"
         previous = earlier[0].spec.source or "" if earlier else ""
-        node = choose_node(_nodes(session), architecture, previous, needs, is_untrusted=True)["metadata"]["name"]
+        node = choose_node(_nodes(session), architecture, previous, is_untrusted=True)["metadata"]["name"]
         check_untrusted_build(session.view, session.namespace, node)
         session.run.print(NOTE, f"Building {build.name} on {node} ({architecture})")
         await _upload(session, node, directory / ARCHIVE, packed)

@@ -24,7 +24,8 @@ from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import ENABLED
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.trash_entry import DELETED, origin_of
+from orchestr8.api.storage.trash_entry import DELETED, TrashEntry, origin_of
+from orchestr8.api.storage.trash_messages import TrashListRequest
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.key_sync import KEY_NAME
 from orchestr8.backup.recovery_keys import RecoveryKey
@@ -133,7 +134,9 @@ class ModelNodes:
             case "volume.clone":
                 self.data.setdefault(place, self.data[name, params["source"]])
             case "trash.list":
-                entries = [entry for on, entry, _ in self.trash.values() if on == name]
+                query = msgspec.convert(params, TrashListRequest)
+                own = (entry for on, entry, _ in self.trash.values() if on == name)
+                entries = [each for each in own if query.selects(msgspec.convert(each, TrashEntry))]
                 return {"items": [{"node": name, "entry": each, "remainingSeconds": 9} for each in entries]}
             case "trash.purge":
                 del self.trash[params["entry"]]

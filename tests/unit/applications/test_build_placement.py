@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.images.builds import BUILD_FEATURE, BUILDKIT_FEATURE, CONFINED_FEATURE
+from orchestr8.api.images.builds import CONFINED_FEATURE
 from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
 
 
 def node(name: str, architecture: str = "amd64", memory: str = "1Gi", **spec: Any) -> dict[str, Any]:
     status = {"conditions": [{"type": "Ready", "status": "True"}], "allocatable": {"memory": memory}}
     metadata = {"name": name, "labels": {"kubernetes.io/arch": architecture}}
-    return {"metadata": metadata, "spec": spec, "status": {**status, "declaredFeatures": [BUILD_FEATURE]}}
+    return {"metadata": metadata, "spec": spec, "status": {**status, "declaredFeatures": []}}
 
 
 @pytest.mark.parametrize(("previous", "chosen"), [("", "arm64"), ("amd64", "amd64"), ("riscv64", "arm64")])
@@ -25,22 +25,6 @@ def test_architecture_is_the_previous_or_most_common_one(previous: str, chosen: 
 def test_node_is_the_previous_or_largest_one(previous: str, chosen: str) -> None:
     nodes = [node("small"), node("big", memory="2Gi"), node("cordoned", unschedulable=True), node("pi", "arm64", "8Gi")]
     assert choose_node(nodes, "amd64", previous)["metadata"]["name"] == chosen
-
-
-def test_released_workers_need_an_upgrade_or_a_local_build() -> None:
-    old = node("old")
-    del old["status"]["declaredFeatures"]
-    with pytest.raises(CannotBuild, match="cannot build images") as raised:
-        choose_node([old], "amd64", "")
-    assert "orchestr8 upgrade" in raised.value.hint and "--local" in raised.value.hint
-
-
-def test_a_build_with_secrets_avoids_released_workers() -> None:
-    old, new = node("old"), node("new")
-    new["status"]["declaredFeatures"].append(BUILDKIT_FEATURE)
-    assert choose_node([old, new], "amd64", "old", "use build secrets") is new
-    with pytest.raises(CannotBuild, match="cannot use build secrets"):
-        choose_node([old], "amd64", "", "use build secrets")
 
 
 def test_untrusted_build_needs_a_node_that_confines_it() -> None:

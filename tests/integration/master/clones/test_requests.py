@@ -51,11 +51,6 @@ async def test_bad_request_changes_nothing(api, request_, words):
     assert words in (await api.call("POST", CLONES, request_)).body.decode() and api.store.revision == revision
 
 
-async def test_node_that_cannot_isolate_a_copy_prevents_it(api):
-    await api.request("POST", "/api/v1/nodes", {"metadata": {"name": "old"}})
-    assert b"node old cannot close" in (await api.call("POST", CLONES, {"copy": "new"})).body
-
-
 @pytest.mark.parametrize("missing", ["secrets", "pods", "operations", "namespaces", ""])
 async def test_each_permission_is_needed(api, missing):
     resources = sorted({"secrets", "pods", "operations", "namespaces"} - {missing})

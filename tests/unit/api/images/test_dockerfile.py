@@ -146,7 +146,7 @@ def test_an_unread_base_image_may_set_any_variable() -> None:
     Dockerfile("FROM a\nENV B=$C\nVOLUME $B\nCOPY ${D}x /\nUSER ${E:?}", {}, "", "amd64").check(ContextFiles(()))
 
 
-def test_only_a_plain_dockerfile_may_go_to_a_released_worker() -> None:
+def test_only_a_plain_dockerfile_needs_no_rewrite() -> None:
     plain = "FROM a AS b\nARG C=1\nCOPY . .\nRUN d ${C%1}\nVOLUME /e\n"
     texts = (plain, f"{plain}RUN f", f"{plain}FROM b\nENV G=$C", f"{plain}COPY --link . .")
     assert [Dockerfile(each, {}, "", "amd64").required_rewrite() for each in texts] == [
