@@ -43,9 +43,9 @@ class BindNodes:
     """``names`` has each node's name by its host name, and ``running`` the nodes whose pods mount each host path."""
 
     support_directories: bool = False
-    versions: dict[str, str] = field(default_factory=dict)  # of the nodes that are ready
     names: dict[str, str] = field(default_factory=dict)
     running: dict[str, list[str]] = field(default_factory=dict)
+    versions: dict[str, str] = field(default_factory=dict)  # of the nodes that are ready
 
 
 @dataclass(frozen=True, slots=True)

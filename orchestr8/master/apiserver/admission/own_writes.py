@@ -72,7 +72,7 @@ _ACCOUNTS = {
 _UNREVIEWED_CONTROLLERS = frozenset(
     {
         *("api-address-controller", "host-name-controller", "load-balancer-controller", "operation-controller"),
-        *("isolation-controller", "overlay-controller", "reboot-controller", "volume-replication-controller"),
+        *("overlay-controller", "reboot-controller", "volume-replication-controller"),
         *("application-controller", "build-policy-controller"),
     }
 )

@@ -65,14 +65,10 @@ def test_doctor_failure_blocks_the_upgrade_unless_skipped(cli, api, release):
     assert cli(f"upgrade {release} --skip-doctor").exit_code == 0
 
 
-def test_obstacles_or_a_master_without_upgrade_support_abort_the_upgrade(cli, api, release):
+def test_obstacles_abort_the_upgrade(cli, api, release):
     api.canned["POST", f"{PATH}/start"] = answer("Running", obstacles=["m1: too old", "w1: too full"])
     result = cli(f"upgrade {release}")
     assert (result.exit_code, result.stderr) == (4, "error: nothing was changed:\n  m1: too old\n  w1: too full\n")
-    gone = {"kind": "Status", "reason": "NotFound", "message": "the server could not find the requested resource"}
-    api.canned["GET", f"{PATH}/hosts"] = (404, gone)
-    result = cli(f"upgrade {release}")
-    assert (result.exit_code, "orchestr8 cluster upgrade-over-ssh" in result.stderr) == (4, True)
 
 
 @pytest.mark.parametrize(

@@ -157,8 +157,8 @@ async def test_new_defaults_do_not_make_pod_security_check_a_running_pod(api: Ap
 
 
 async def test_a_stored_unsupported_field_does_not_block_other_changes(api: Api) -> None:
-    old_worker = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"kubeletVersion": "v0.1.0"}}}
-    api.store.put(codec.from_builtins("Node", old_worker))
+    hardened = {"metadata": {"name": "cluster"}, "spec": {"security": {"defaults": "hardened"}}}
+    api.store.put(codec.from_builtins("ClusterSettings", hardened))
     stored = codec.from_builtins("Deployment", changed_json("Deployment", "spec.template.spec.os", {"name": "windows"}))
     path = store(api, with_metadata(stored, uid="u1"))
     await api.request("PATCH", path, {"spec": {"replicas": 0}}, content_type=MERGE)

@@ -5,16 +5,14 @@ from __future__ import annotations
 import base64
 import datetime as dt
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from orchestr8 import __version__
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.api_settings import ApiSettings
-from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus, NodeSystemInfo
+from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.messages import ClientCertificate
@@ -58,19 +56,10 @@ async def test_approved_request_is_signed_at_once_with_the_requested_lifetime(ap
     assert (await decided(api, {"type": "Denied", "status": "True"})).status == 422
 
 
-@pytest.mark.parametrize(
-    ("master", "worker", "minutes"),
-    [(__version__, __version__, 5), ("0.1.0", __version__, 60), (__version__, "0.1.0", 60)],
-)
-async def test_certificate_is_backdated_by_an_hour_only_while_a_host_runs_another_version(
-    api: Api, monkeypatch: pytest.MonkeyPatch, master: str, worker: str, minutes: int
-) -> None:
-    monkeypatch.setattr(api.masters, "describe", AsyncMock(return_value={"masters": [{"version": master}]}))
-    status = NodeStatus(node_info=NodeSystemInfo(kubelet_version=f"v{worker}"))
-    api.store.put(Node(metadata=ObjectMeta(name="w1"), status=status))
+async def test_certificate_is_backdated_by_five_minutes(api: Api) -> None:
     await api.request("POST", PATH, asks(expirationSeconds=3600))
     issued = certificates.read(base64.b64decode((await decided(api, APPROVED)).value["status"]["certificate"]))
-    assert issued.not_after - issued.not_before == dt.timedelta(minutes=60 + minutes)
+    assert issued.not_after - issued.not_before == dt.timedelta(minutes=65)
 
 
 async def test_a_denied_request_is_not_signed(api: Api) -> None:
