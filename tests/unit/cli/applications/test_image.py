@@ -81,7 +81,7 @@ def test_legacy_name_without_library_is_replaced_and_removed(cli, api, file):
     api.canned[("POST", OBJECTS)] = (201, {})
     api.canned[("DELETE", f"{OBJECTS}/image-old")] = (200, {})
     cli.ok(f"image load {file} --no-wait")
-    assert [body["spec"]["names"] for how, _, body in api.requests if how == "POST"] == [["docker.io/web:1"]]
+    assert [body["spec"]["names"] for how, _, body in api.requests if how == "POST"] == [["docker.io/library/web:1"]]
     cli.ok("image remove docker.io/web:1")
     assert [target for how, target, _ in api.requests if how == "DELETE"] == [f"{OBJECTS}/image-old"] * 2
 

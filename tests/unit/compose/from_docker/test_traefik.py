@@ -36,6 +36,6 @@ def test_a_deep_toml_key_is_rejected():
 @pytest.mark.parametrize(("written", "priorities"), [(str(2**63 - 2), [2**63 - 2]), ("high", [])])
 def test_the_priority_of_a_redirection_is_read_or_refused(written, priorities):
     key, notes = "entrypoints.web.http.redirections", Notes()
-    reader = RouterReader({f"{key}.entrypoint.priority": written}, {})
+    reader = RouterReader({"entrypoints.web.address": ":80", f"{key}.entrypoint.priority": written}, {})
     assert [each.priority for each in reader.redirections(notes)] == priorities
     assert [each.partition(":")[0] for each in notes.refusals] == ([] if priorities else [key])
