@@ -102,7 +102,7 @@ def test_restore_that_breaks_a_site_fails_and_a_deploy_repairs_it(perform):
 
 def test_upgrade_refuses_a_cordon_and_keeps_a_claim_that_is_in_use_again(perform, monkeypatch):
     async def open_and_switch_back(self):
-        """Stand in for a master of an earlier release, whose admission does not protect the Deployment."""
+        """Stand in for a write that gets past the admission which protects the Deployment."""
 
         def switch_back(view):
             live = codec.to_builtins(view.get(Deployment, "default", "db"))

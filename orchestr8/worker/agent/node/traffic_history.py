@@ -107,8 +107,8 @@ class SiteCounts:
         """Return the number and the counts of each point that has any."""
         if (since := request.namespaces.get(_namespace(site))) is None:
             return []
-        if (uid := site.partition(" ")[2]) and (wanted_uid := request.namespace_uids.get(_namespace(site))):
-            if uid != wanted_uid:
+        if uid := site.partition(" ")[2]:
+            if uid != request.namespace_uids.get(_namespace(site)):
                 return []
             since = 0
         rows, first = self.rows.get(site, b""), max(since, request.start_minute)

@@ -109,7 +109,7 @@ def test_target_must_be_another_ready_node_with_free_space() -> None:
     with pytest.raises(BadRequest, match="not have enough free space"):
         placement.move_destination(made.view, bound, "w2", "")
     made.put(with_metadata(node("w2"), annotations={}))
-    with pytest.raises(BadRequest, match="does not support volumes"):
+    with pytest.raises(BadRequest, match="has not reported any disk space"):
         placement.move_destination(made.view, bound, "w2", "")
     silent = NodeCondition(type="Ready", status="Unknown")
     unready = msgspec.structs.replace(

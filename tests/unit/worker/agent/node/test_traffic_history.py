@@ -42,7 +42,6 @@ def test_namespaces_of_one_name_have_their_own_rows_and_share_a_metric():
         ]
 
     assert (read(shop="old"), read(shop="new")) == ([(0, counts(5))], [(1, counts(2))])
-    assert read() == [(1, counts(2))], "a master of an earlier release sends no UID"
     history.expire(NOW + 1439)
     assert history.metrics().count(b'orchestr8_site_requests_total{host="a.lab",namespace="shop",service="web"} 7') == 1
 
