@@ -31,7 +31,7 @@ PYTEST := env -u PYTHONDONTWRITEBYTECODE $(BIN)/pytest -q -p no:cacheprovider
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools btrfs-progs \
             haproxy
-TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
+TEST_PACKAGES := pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
                  openssh-client tinyproxy-bin microsocks postgresql knot redis-server ruby-kubeclient \
                  dnf rpm createrepo-c gnupg libpq-dev jq

@@ -10,7 +10,8 @@ from orchestr8.api.storage.volume import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.release.manifest import UPGRADES_FROM, is_older
 from orchestr8.version import VERSION
-from tests.simulation.procedures.test_binds import CLAIM, PATH, deploy, service, simulated_cluster
+from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.projects import deploy
 
 
 async def restart_with(cluster, name, version):
@@ -31,12 +32,12 @@ async def test_a_directory_needs_upgraded_nodes(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path) as cluster:
         await restart_with(cluster, "w2", UPGRADES_FROM)
         await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 -n default")
-        command = deploy(tmp_path, {"db": service(cluster, PATH)})
+        command = deploy(tmp_path, {"db": {"image": cluster.push("registry.test/web:1"), "volumes": ["/srv/db:/data"]}})
         assert "w2 must run 0.4.0 or later to use a directory as a volume" in await cluster.fail(command, 4)
         assert [each.metadata.name for each in cluster.view.list(Deployment, "default")] == ["blog"]
         await restart_with(cluster, "w2", VERSION)
         await cluster.run(command)
-        assert [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)] == [CLAIM]
+        assert [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)] == ["shop-srv-db-dir"]
 
 
 @pytest.mark.parametrize("option", ["--again", "--ephemeral-path /cache"])

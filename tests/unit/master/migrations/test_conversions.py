@@ -13,17 +13,20 @@ from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import API_VERSION, STORED_KIND, Operation
 from orchestr8.api.storage.volume import PersistentVolume, stale_nodes
-from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.master import migrations
+from orchestr8.master.controllers.workloads.revisions import current_replica_set
 from orchestr8.master.migrations import table
 from orchestr8.master.migrations.migration import Migration
 from orchestr8.master.state.batches import put, transaction
 from orchestr8.store.command import RaiseLevel, Txn
 from orchestr8.store.state import State
+from tests.releases import RELEASES, load_state
 from tests.support.store.build import run
 from tests.support.upgrade.old_objects import database, released_script, script_of
 
+CONVERTED_KINDS = {"175e209e": {"ConfigMap"}, "feb1bfb6": {"Deployment", "ReplicaSet", STORED_KIND}}
 THEN, LATER = "2026-12-20T10:00:00Z", "2026-12-21T10:00:00Z"
 
 
@@ -55,6 +58,22 @@ def test_the_table_has_every_module_in_the_order_of_their_numbers():
     assert [int(each[1:3]) for each in names] == list(range(1, len(names) + 1))
     assert [each.convert.__module__.rpartition(".")[2] for each in table.MIGRATIONS] == names
     assert max(each.level for each in (*table.MIGRATIONS, *kinds.KINDS)) == kinds.LEVEL
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_state_of_a_release_is_converted_without_a_rollout(release):
+    def running(view):
+        sets = view.list(ReplicaSet)
+        current = (current_replica_set(each, sets) for each in view.list(Deployment))
+        return [each and each.metadata.uid for each in current], [each.revision for each in view.stored_list("Pod")]
+
+    state = load_state(release)
+    run(state, RaiseLevel("raise", kinds.BASE_LEVEL))
+    before, steps = running(state.view()), table.pending_steps(state.view())
+    assert not any(each.error for each in run(state, *(transaction("", [step]) for step in steps)))
+    assert table.pending_steps(state.view()) == [] and running(state.view()) == before
+    changed = {write.key.kind for step in steps for write in step.writes}
+    assert changed == CONVERTED_KINDS.get(release, set())
 
 
 def test_only_our_caddy_configuration_is_deleted():

@@ -16,6 +16,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.apiserver.owner_groups import follow_owner_groups
 from orchestr8.master.main import OWNER_RECORDS, with_oidc
+from orchestr8.master.migrations.runner import migrate
 from orchestr8.master.notifications import crash_logs
 from orchestr8.master.notifications.channels import channels
 from orchestr8.master.notifications.decide import Notice
@@ -153,6 +154,7 @@ async def test_record_of_release_961f5a10_is_followed(master):
     owner = {"user": "jo@example.org", "groups": ["ops", "system:authenticated"], "uid": "", "extra": {}}
     theirs = json.dumps(json.loads(master.record().data["owner.json"]) | {"owner": owner})
     master.api.store.put(msgspec.structs.replace(master.record(), data={"owner.json": theirs}))
+    assert await migrate(master.api.store, master.api.store.propose, master.api.deps.names)
     assert await master.logs() == "sent"
     master.revoke()
     assert "has lost access" in await master.logs()
