@@ -141,15 +141,15 @@ def test_upgrade_rollback_and_old_commands(cluster, apps, released):
     old(f"deploy {apps.wiki('v1')} --host wiki.test")
     old(f"deploy {apps.blog('v1')} --name blog --branch main --every 10s -e COLOR=blue --build-arg MARK=built")
     (point,) = set(re.findall(r"auto-[\w-]+", old("rollout history deploy/shop")))
-    before = apps.state()
+    before, specs = apps.state(), apps.wait_until_listed()
     assert len(before[0]) == 4 and before[2] == ["v1 blue built", "v2 red", "v1"]
 
     apps.switch_to([ORCHESTR8])
     blog, shop, wiki = apps.wait_until_listed()
-    assert apps.state() == before
+    assert apps.state() == before and [blog, shop, wiki] == specs
     assert (shop["hosts"], shop["env"]["COLOR"], shop["databases"]) == (["shop.test"], "red", {"REDIS_URL": "cache"})
     assert shop["volumes"][0]["path"] == "/data" and shop["releaseCommand"] == "echo migrated >>/data/log"
-    assert wiki["hosts"] == ["wiki.test"] and wiki["source"]["compose"]["project"] == "wiki"
+    assert wiki["hosts"] == ["wiki.test"] and "compose" in wiki["source"]
     assert (blog["source"]["git"]["url"], blog["source"]["git"]["branch"]) == (apps.repository.url, "main")
 
     apps.switch_to(released)

@@ -12,6 +12,7 @@ import pytest
 import yaml
 from cryptography import x509
 
+from orchestr8.backup import archive
 from orchestr8.pki import certificates, files
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
@@ -48,6 +49,12 @@ class Host:
     def unpack(self, *paths):
         self.host.run(["tar", "--numeric-owner", "-xpf", str(fixture_path(self.release, "host.tar.xz")), *paths])
 
+    def keep_history(self):
+        """Record when the master last ran, as 0.3.0 does. Otherwise its history expires as the fixture gets older."""
+        if not self.has("e66592f1"):
+            stopped_at = archive.read_header(fixture_path(self.release, "cluster.o8b")).made_at.timestamp()
+            self.host.write("/var/lib/orchestr8/master/clock", json.dumps([stopped_at, []]))
+
     def restore(self, backup):
         key = f"--recovery-key-file={fixture_path(self.release, 'recovery.key')}"
         self.host.run([ORCHESTR8, "master", "init", "--name=h1", f"--restore={backup}", key])
@@ -63,6 +70,7 @@ class Host:
         if self.has("feb1bfb6"):
             database_images.push(self.cluster, "valkey:1")
         self.unpack()
+        self.keep_history()
         self._renew_worker_certificate()
         self.start_master()
         self.cluster.start_worker("h1")
@@ -125,6 +133,7 @@ def host(lab_of, release):
 @pytest.mark.parametrize("release", RELEASES)
 def test_master_starts_on_the_data_directory(host):
     host.unpack("etc", "var/lib/orchestr8/master")
+    host.keep_history()
     host.start_master()
     host.check_objects()
     if host.has("175e209e"):
@@ -211,7 +220,7 @@ def check_disks_and_earlier_data(host):
         host.space.create(user(name, name))
         assert host.files(name, "/data") == files_with(name)
     # The oldest backup is the release's. This version may have added one since it started.
-    oldest = json.loads(host.run("volume list-backups btrfs -o json"))["backups"][-1]
+    oldest = min(json.loads(host.run("volume list-backups btrfs -o json"))["backups"], key=lambda each: each["at"])
     host.run(f"volume restore btrfs --from {oldest['id']} --yes")
     assert host.files("deploy/files", "/btrfs") == files_with("backup")
 
@@ -221,21 +230,32 @@ def check_applications(host):
     answer = "database shell cache -- get answer"
     until("the cache has its data", lambda: host.run(answer, check=False), holds="42".__eq__, seconds=120)
     until("the built image runs", lambda: host.host.run(["pgrep", "-x", "pause"], check=False).stdout, holds=bool)
-
-    def phases():
-        # The release runs its command again, unless its deadline has passed. Either way, it must be undone.
-        for pid in host.host.run(["pgrep", "-xf", "sleep 9999"], check=False).stdout.split():
-            host.host.run(["kill", "-KILL", pid], check=False)
-        return {each.get("status", {}).get("phase") for each in json.loads(host.run("get operations -o json"))["items"]}
-
-    until("the interrupted release has ended", phases, holds={"Succeeded", "Failed"}.issuperset, seconds=60)
+    end_interrupted_release(host)
     assert host.output_in("deploy/queue", "echo step=$STEP") == ["step="]
 
 
+def end_interrupted_release(host):
+    def unfinished_releases():
+        # The release runs its command again, unless its deadline has passed. Either way, it must be undone.
+        for pid in host.host.run(["pgrep", "-xf", "sleep 9999"], check=False).stdout.split():
+            host.host.run(["kill", "-KILL", pid], check=False)
+        operations = json.loads(host.run("get operations -o json"))["items"]
+        statuses = (each["status"] for each in operations if each["metadata"]["name"].startswith("release-"))
+        return [each for each in statuses if each["phase"] not in ("Succeeded", "Failed")]
+
+    until("the interrupted release has ended", unfinished_releases, holds=lambda found: not found, seconds=60)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("release", since("e66592f1"))
-def test_deleted_database_returns_from_its_backup_and_wal_archive(host):
+@pytest.mark.parametrize(("release", "before_deletion"), [("e66592f1", "2027-01-05 12:30:10+00:00")])
+def test_deleted_database_returns_from_its_backup_and_wal_archive(host, before_deletion):
+    def orders():
+        return host.run("database shell orders -- -Atc 'select number from orders order by 1'").split()
+
     host.boot()
+    end_interrupted_release(host)  # a restore would wait for it
     image = database_images.push(host.cluster, "postgres:18")
     host.run(f"database create postgres orders --size 256Mi --image {image} --deleted-data restore")
-    assert host.run("database shell orders -- -Atc 'select number from orders order by 1'").split() == ["1", "2"]
+    assert orders() == ["1"]
+    host.run(f"database restore orders --at '{before_deletion}' --yes")
+    assert orders() == ["1", "2"]
