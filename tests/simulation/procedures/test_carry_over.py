@@ -14,6 +14,7 @@ from tests.simulation.procedures.harness import SERVER, simulated_cluster
 from tests.simulation.procedures.projects import CLAIM, CRASH
 from tests.simulation.procedures.shop import deploy, mounts, served, settled_spec, writer
 from tests.simulation.procedures.tags import TAG, finish_update
+from tests.simulation.procedures.versions import restart_with
 
 DATA = ("/data",)
 
@@ -105,7 +106,10 @@ async def test_an_earlier_node_cannot_tell_so_only_an_ephemeral_path_passes(tmp_
         await cluster.run(f"deploy --image {cluster.push('registry.test/blog:1')}")
         await cluster.run(f"deploy --image {cluster.push('registry.test/blog:2')}")
         release = deploy(cluster, "v2", volumes=DATA)
-        assert "finish `orchestr8 upgrade`" in await cluster.fail(release, 4)
+        assert "deploy again once that node responds" in await cluster.fail(release, 4)
+        for name in cluster.world.workers:
+            await restart_with(cluster, name, "0.3.0")
+        assert "must run 0.4.0 or later to keep the files" in await cluster.fail(release, 4)
         await cluster.run(f"{release} --ephemeral-path /data")
 
 

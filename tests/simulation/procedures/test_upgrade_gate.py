@@ -4,23 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.upgrade_gate import Feature, node_versions
+from orchestr8.api.cluster.upgrade_gate import Feature
 from orchestr8.api.storage.volume import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.release.manifest import UPGRADES_FROM, is_older
 from orchestr8.version import VERSION
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.projects import deploy
-
-
-async def restart_with(cluster, name, version):
-    worker = cluster.world.workers[name]
-    await worker.kill()
-    worker.version = version
-    await worker.start()
-    await cluster.wait_for(version, lambda: node_versions(cluster.view.list(Node))[name] == version)
-    await cluster.run("wait node --all --for condition=Ready")
+from tests.simulation.procedures.versions import restart_with
 
 
 @pytest.mark.parametrize("feature", Feature)
