@@ -53,7 +53,7 @@ def test_release_upgrades_itself_and_rolls_back_with_its_pod_running(
         assert refused.returncode == 1 and f"rolled back to {old}" in refused.stderr
         assert "w9: offline with 0.2.0" in refused.stderr and "upgrade to 0.3.0 first" in refused.stderr
         assert containers(host) == running
-        host.run("orchestr8", "node", "remove", "w9", "--yes")
+        host.run("orchestr8", "node", "remove", "w9", "--force", "--yes")
 
         for line, version in ((upgrade, dist.version()), ("orchestr8 upgrade --rollback", old)):
             done = host.run("bash", "-c", f"cd; {line}", timeout_seconds=_SECONDS)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from orchestr8.applications.databases.engines import ENGINES
+
 Document = dict[str, Any]
 
 _CLUSTER_KINDS = ("ClusterSettings", "CustomResourceDefinition", "PersistentVolume", "StorageClass")
@@ -50,5 +52,12 @@ def _differences(path: str, before: Any, after: Any) -> Iterator[str]:
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         for index, pair in enumerate(zip(before, after, strict=True)):
             yield from _differences(f"{path}[{index}]", *pair)
-    elif before is not None and before != after:
+    elif before is not None and before != after and not _is_migrated_script(path, after):
         yield f"{path}: {before!r} has become {after!r}"
+
+
+def _is_migrated_script(path: str, value: Any) -> bool:
+    """A migration gives each database the present start script of its engine, after which the fixtures name it."""
+    workload, _, field = path.rpartition("/")[2].partition(".")
+    engine = ENGINES.get(workload.partition("-")[0])
+    return engine is not None and field == "spec.template.spec.containers[0].command[2]" and value == engine.start
