@@ -238,6 +238,8 @@ class _Agent:
 
     def on_assignments(self, message: AssignmentsMessage) -> None:
         before = self._core.store.assignments()
+        if message.get("full"):  # a restore may have brought back an old status, with another version and capacity
+            self._node.status.resend()
         if self._core.store.accept(message):
             self.reconcile(before, confirmed=True)
 

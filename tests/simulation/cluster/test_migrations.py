@@ -8,12 +8,9 @@ import trio
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.databases.engines import ENGINES
-from orchestr8.backup.directory import BackupEntry
-from orchestr8.backup.restore import VerifiedDump, put_in_place
-from orchestr8.store.state import State
-from orchestr8.util.names import NameGenerator
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment, service
+from tests.simulation.cluster.restoring import back_up, restore
 from tests.simulation.cluster.world import world_of
 from tests.support.upgrade.old_objects import database, released_script, script_of
 
@@ -82,22 +79,10 @@ async def test_the_first_restarted_master_migrates_without_restarting_a_pod(auto
 async def test_a_restored_backup_is_migrated(autojump_clock):
     async with world_of(4) as world:
         pods = await with_old_databases(world)
-        backup = State.load(world.stores()[0].dump().chunks)
-        chunks = list(backup.dump_for_backup())
+        backup = back_up(world)
         assert await next(each for each in world.stores() if each.leads).transfer_leadership()
         await until(lambda: OLD not in scripts(world))
-
-        async def read():
-            for chunk in chunks:
-                await trio.lowlevel.checkpoint()
-                yield chunk
-
-        async def saved(*_):
-            await trio.lowlevel.checkpoint()
-            return BackupEntry(name="before", bytes=0)
-
-        dump = VerifiedDump(len(chunks), backup.digest(), read)
-        await put_in_place(world.stores()[0], dump, saved, NameGenerator(world.random), saved)
+        await restore(world, backup)
         await trio.sleep(10)
         assert scripts(world) == [NEW] * 2 * DATABASES
         assert await running(world) == pods

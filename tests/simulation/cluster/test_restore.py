@@ -1,20 +1,17 @@
-"""Test that restoring a backup restarts pods deleted since then, at any stage of their termination."""
+"""Test that the nodes follow a restored backup: they restart the pods deleted since then, and report themselves."""
 
 from __future__ import annotations
-
-from collections.abc import AsyncGenerator
 
 import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import node_versions
 from orchestr8.api.pods.pod import Pod
-from orchestr8.backup.directory import BackupEntry
-from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
-from orchestr8.store.state import State
-from orchestr8.util.names import NameGenerator
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
+from tests.simulation.cluster.restoring import back_up, restore
 from tests.simulation.cluster.world import World, world_of
 
 PODS = 4
@@ -40,28 +37,30 @@ async def test_deleted_pods_run_again_after_a_restore(autojump_clock: MockClock,
         wanted["spec"]["template"]["spec"]["containers"][0]["command"] = ["sh", "-c", "serve"]  # ignores SIGTERM
         await client.create(wanted)
         await _whole(world)
-        source = world.stores()[0].dump()
-        kept = State.load(source.chunks)
-        chunks = list(kept.dump_for_backup())
+        kept = back_up(world)
         before = {pod.metadata.uid for pod in kept.view().list(Pod)}
-
-        async def read() -> AsyncGenerator[bytes, None]:
-            for chunk in chunks:
-                await trio.lowlevel.checkpoint()
-                yield chunk
-
-        async def saved() -> BackupEntry:
-            await trio.lowlevel.checkpoint()
-            return BackupEntry(name="before", bytes=0)
-
-        async def tell(step: RestoreStep) -> None:
-            await trio.lowlevel.checkpoint()
-
         for _ in range(PODS - 1):
             assert await client.delete_a_pod() is not None
         await trio.sleep(seconds)
-        dump = VerifiedDump(len(chunks), kept.digest(), read)
-        await put_in_place(world.stores()[0], dump, saved, NameGenerator(world.random), tell)
+        await restore(world, kept)
         await trio.sleep(5)  # let pending terminations finish
         await _whole(world)
         assert {pod.metadata.uid for pod in world.stores()[0].view().list(Pod)} == before
+
+
+async def test_nodes_report_their_present_status_after_a_restore(autojump_clock: MockClock) -> None:
+    def versions() -> set[str]:
+        return set(node_versions(world.stores()[0].view().list(Node)).values())
+
+    async with world_of(7) as world:
+        await trio.sleep(30)
+        kept, (old,) = back_up(world), versions()
+        for worker in world.workers.values():
+            await worker.kill()
+            worker.version = "9.0"
+            await worker.start()
+        await trio.sleep(30)
+        assert versions() == {"9.0"} != {old}
+        await restore(world, kept)
+        await trio.sleep(5)
+        assert versions() == {"9.0"}
