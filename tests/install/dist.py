@@ -95,7 +95,7 @@ def released() -> Path:
     ours, _ = _built(_OWN)
     parts = binary.Parts(_OWN, [ours.archives[0], pack_part(binary.with_bytecode(CACHE, code))], [])
     naming, path = binary.identity_files(binary.Stamp(version, commit, ""), key()), directory / "binary"
-    binary.write(path, parts, naming, key(), version=version, commit=commit)
+    binary.write(path, parts, naming, key(), version=version, commit=commit, upgrades_from=last_release.UPGRADES_FROM)
     return path
 
 

@@ -99,9 +99,19 @@ def show_error(error: click.ClickException) -> None:
     """Print the error that ended a command. click does not wrap its own errors."""
     if isinstance(error, Failure):
         error.show()
-    else:
-        error.show(text := io.StringIO())
-        echo(text.getvalue().removesuffix("\n"), err=True)
+        return
+    if isinstance(error, click.exceptions.NoSuchCommand) and error.possibilities:
+        error.possibilities[:] = _likely_commands(error.command_name, error.possibilities)
+    error.show(text := io.StringIO())
+    echo(text.getvalue().removesuffix("\n"), err=True)
+
+
+def _likely_commands(typed: str, similar: list[str]) -> list[str]:
+    """Keep only typos and longer names. click's looser rule would suggest `node remove` for `node promote`."""
+    import difflib
+
+    typos = difflib.get_close_matches(typed, similar, cutoff=0.75)
+    return [each for each in similar if typed in each or each in typos]
 
 
 def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -> Failure:

@@ -13,6 +13,7 @@ from tests.releases import RELEASES, fixture_path
 
 COMMIT = RELEASES[-1]
 VERSION = "0.3.0+20270104190104.ge66592f1"
+UPGRADES_FROM = "0.1.0"
 VERSION_MODULE = f'VERSION = "{VERSION}"\nCOMMIT = DATE = ""\n'
 ARCHIVE = fixture_path(COMMIT, "source.tar.xz")
 

@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from orchestr8.cli.main import ALIASES, VERBS, main
+from orchestr8.cli.output.failures import show_error
 from tests.support.cli.command_tree import all_commands
 
 
@@ -102,3 +103,15 @@ def test_no_subcommand_summary_is_truncated():
     groups = [each for each in all_commands(click.Context(main)) if isinstance(each.command, click.Group)]
     listings = [each.command.get_help(each).partition("\nCommands:\n")[2].partition("\n\n")[0] for each in groups]
     assert [line for text in listings for line in text.splitlines() if line.endswith("...")] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "suggestion"),
+    [("node promote", ""), ("master demote", ""), ("node remvoe", "remove"), ("volume backups", "list-backups")],
+)
+def test_only_a_likely_command_is_suggested(capsys, line, suggestion):
+    with pytest.raises(click.UsageError) as raised:
+        main.main(line.split(), prog_name="orchestr8", standalone_mode=False)
+    show_error(raised.value)
+    _, _, suggested = capsys.readouterr().err.partition("Did you mean")
+    assert f"'{suggestion}'" in suggested if suggestion else suggested == ""

@@ -92,7 +92,11 @@ def upgrade(open_cluster: Callable[[], Cluster], source: str | None, output_form
         elif options["dry_run"]:
             _show_plan(response["upgrade"], response["leader"])
         else:
-            _show_result(_watch(cluster, response["upgrade"]))
+            try:
+                _show_result(_watch(cluster, response["upgrade"]))
+            except KeyboardInterrupt:
+                echo("\nThe upgrade continues in the cluster. Follow it with `orchestr8 upgrade`.", err=True)
+                raise
 
 
 def _params(options: _Json) -> _Json:

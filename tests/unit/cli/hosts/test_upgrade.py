@@ -57,6 +57,15 @@ def test_upgrade_waits_for_the_final_state(cli, api, release, state, exit_code, 
     assert words in result.stdout + result.stderr
 
 
+def test_an_interrupted_command_says_that_the_upgrade_continues(cli, api, release, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(upgrade, "_watch", interrupt)
+    result = cli(f"upgrade {release}")
+    assert result.exit_code != 0 and "The upgrade continues in the cluster" in result.stderr
+
+
 def test_doctor_failure_blocks_the_upgrade_unless_skipped(cli, api, release):
     api.canned["POST", "/orchestr8/v1/doctor"] = failure("master m1")
     api.canned["GET", PATH] = answer("Done")
