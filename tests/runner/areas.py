@@ -91,7 +91,7 @@ AREAS = {
     "migrations": Area(
         "master/migrations",
         "install simulation/cluster/test_upgrade.py simulation/cluster/test_migrations.py cluster/test_backups.py "
-        "integration/cli/data",
+        "integration/cli/data cluster/data/test_release_fixtures.py",
     ),
     "certificates": Area("master/ingress/acme cli/access/certificates", "install/test_dns_certificates.py"),
     "releases": Area(

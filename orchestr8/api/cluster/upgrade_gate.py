@@ -42,7 +42,7 @@ def describe_missing_upgrade(feature: Feature, versions: Mapping[str, str]) -> s
     others = f" and {len(older) - _NAMED_HOSTS_MAX} more" if len(older) > _NAMED_HOSTS_MAX else ""
     return (
         f"{', '.join(older[:_NAMED_HOSTS_MAX])}{others} must run {feature.since} or later to {feature.action}: "
-        "finish the upgrade with `orchestr8 upgrade`, and try again"
+        "finish the upgrade, and try again. `orchestr8 status` shows its next step"
     )
 
 

@@ -37,7 +37,7 @@ def offline_obstacles(view: View, upgrade: Upgrade, oldest: str) -> Iterator[str
     if older := sorted({step.name for step in unseen if is_older(versions.get(step.name, ""), oldest)}):
         yield (
             f"{listed(older)}: offline with {versions[older[0]]}, but only {oldest} or later can be upgraded: start "
-            f"the host and upgrade to {oldest} first, or run `orchestr8 node remove {older[0]}`"
+            f"the host, upgrade to {oldest} first and repeat this upgrade, or run `orchestr8 node remove {older[0]}`"
         )
     if unknown := [step.name for step in unseen if step.role == MASTER and not versions.get(step.name)]:
         yield (

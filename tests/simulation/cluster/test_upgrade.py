@@ -200,7 +200,7 @@ async def test_the_first_new_master_refuses_what_the_old_ones_do_not_check(autoj
             (obstacle,) = (await cluster.start())["obstacles"]
             assert obstacle.startswith("w2: offline with 0.2.0, but only 1.0 or later can be upgraded")
             monkeypatch.setattr(endpoints, "offline_obstacles", lambda *_: ())  # as in 0.3.0
-            expected = "w2: offline with 0.2.0, but only 0.3.0 or later can be upgraded: start the host and upgrade to"
+            expected = "w2: offline with 0.2.0, but only 0.3.0 or later can be upgraded: start the host, upgrade to"
         monkeypatch.setattr(cluster.world, "record", lines.append)
         await cluster.start()
         assert (await cluster.until(lambda upgrade: not upgrade.is_busy)).state == record.STOPPED

@@ -6,7 +6,8 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import AWAITS_HOST, Node
+from orchestr8.api.cluster.upgrade_gate import node_versions
 from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.doctor.pairs import listed
@@ -24,12 +25,10 @@ def version_skew(view: View, master_versions: Mapping[str, str]) -> Iterator[Pro
     upgrade, _ = record.read(view)
     if upgrade is not None and upgrade.state != record.DONE:
         return
-    node_infos = ((each.metadata.name, each.status.node_info) for each in view.list(Node))
+    # A node that has not returned since a restore has the version from the backup.
+    nodes = (each for each in view.list(Node) if AWAITS_HOST not in each.metadata.annotations)
     hosts: dict[tuple[tuple[int, ...], str], set[str]] = defaultdict(set)
-    for name, version in (
-        *master_versions.items(),
-        *((name, info.kubelet_version) for name, info in node_infos if info),
-    ):
+    for name, version in (*master_versions.items(), *node_versions(nodes).items()):
         if numbers := version_order(version):
             hosts[numbers, build_time(version)].add(name)
     if len(hosts) > 1:

@@ -7,6 +7,7 @@ import datetime as dt
 
 import pytest
 
+from orchestr8.api.cluster.node import AWAITS_HOST
 from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.meta import with_metadata
 from orchestr8.master.apiserver.handler import ApiHandler
@@ -57,6 +58,10 @@ def test_hosts_that_run_different_versions_are_named():
     assert found.cause.startswith("hosts run different versions: 0.1.0 on w1; 0.2.0 on m1")
     (found,) = version_skew(view, {"m1": "0.2.0", "m2": "0.2.0+20270101000000.g1a2b3c4d"})
     assert found.cause.endswith("0.2.0 on m1; 0.2.0+20270101000000 on m2")
+    awaited = made(
+        "Node", "w1", {"annotations": {AWAITS_HOST: "true"}}, status={"nodeInfo": {"kubeletVersion": "v0.1.0"}}
+    )
+    assert not list(version_skew(holding(awaited), {"m1": "0.2.0"}))
 
 
 def test_unused_loaded_image_is_reported_after_a_month():
