@@ -40,7 +40,7 @@ async def call(socket: str, method: str, request: Message, response_type: type[M
 async def call_untrusted(
     stream: trio.abc.Stream, address: str, method: str, request: Message, response_type: type[M], *, limit_bytes: int
 ) -> M:
-    """Make a unary call on a new connection, on which the server may send ``limit_bytes`` in all. Raises GrpcError.
+    """Make a unary call on a new connection, on which the server may send at most ``limit_bytes``. Raises GrpcError.
 
     The caller's cancel scope sets the timeout.
     """

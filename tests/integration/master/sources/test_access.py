@@ -6,9 +6,13 @@ import pytest
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.manifests import manifest_text
 from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.cleanup import garbage_collector
+from orchestr8.master.migrations.runner import migrate
 from orchestr8.master.sources import record
 from orchestr8.master.status.problems.sources import failing_sources
 from orchestr8.store.command import Delete, Key, Txn
+from orchestr8.store.plan import Remove
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.sources import SOURCES
@@ -32,7 +36,7 @@ async def recreate_namespace(api):
 
 
 def remove_owner(api):
-    """Make the record look like one from an older master."""
+    """Make the record look like one of 175e209e."""
     stored = api.store.view().get(ConfigMap, *KEY[1:])
     api.store.put(
         msgspec.structs.replace(stored, metadata=msgspec.structs.replace(stored.metadata, owner_references=()))
@@ -50,7 +54,10 @@ async def test_source_does_not_outlive_its_namespace(leader, how):
         await recreate_namespace(api)
     assert await api.request("GET", SOURCES) == {"items": []}
     assert (await api.call("POST", added["webhook"], who=None)).status == 403
-    await leader.until(lambda: api.store.view().stored(*KEY) is None)
+    if how == "terminating":
+        api.store.commit(Txn("", (), (Delete(Key("Namespace", "", "other")),)))
+    (write,) = garbage_collector.decide(api.store.view(), KEY, Moment(api.deps.clock.now(), 0)).writes
+    assert isinstance(write, Remove) and write.obj.metadata.name == KEY.name
 
 
 async def test_older_record_is_adopted_by_its_own_namespace_only(leader):
@@ -59,16 +66,14 @@ async def test_older_record_is_adopted_by_its_own_namespace_only(leader):
     await api.request("PUT", f"{SOURCES}/other/theirs", {"url": leader.repository.url})
     await leader.until(lambda: record.read(api.store.view(), KEY).status.commit)
     remove_owner(api)
-    leader.begin_term()
-    await leader.until(lambda: api.store.view().stored(*KEY).obj.metadata.owner_references)
+    assert await migrate(api.store, api.store.propose, api.deps.names)
     source = record.read(api.store.view(), KEY)
     since = source.owner.since.replace(year=2020)
     older = msgspec.structs.replace(source, owner=msgspec.structs.replace(source.owner, since=since))
     api.store.commit(record.write(api.store.view(), older, "uid"))
     remove_owner(api)
-    leader.begin_term()
-    assert record.all_sources(api.store.view()) == ()
-    await leader.until(lambda: api.store.view().stored(*KEY) is None)
+    assert await migrate(api.store, api.store.propose, api.deps.names)
+    assert api.store.view().stored(*KEY) is None
 
 
 async def test_status_is_the_same_whether_or_not_a_forbidden_object_exists(leader):

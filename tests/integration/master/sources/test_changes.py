@@ -8,6 +8,7 @@ from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.patch import APPLY_PATCH
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.migrations.runner import migrate
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
 from tests.support.cli.kubectl_comparison import both
 from tests.support.git_server import git_server
@@ -80,6 +81,7 @@ async def test_string_data_key_that_an_older_source_applied_is_removed(leader):
     path = f"{SECRETS}/keys?fieldManager=orchestr8-source/default/shop"
     await leader.api.request("PATCH", path, secret(current="aaa", former="bbb"), content_type=APPLY_PATCH)
     await leader.api.request("PATCH", f"{SECRETS}/keys", {"stringData": {"own": "x"}}, content_type=MERGE)
+    assert await migrate(leader.api.store, leader.api.store.propose, leader.api.deps.names)
     leader.repository.commit({"keys.yaml": secret(current="aaa") | {"data": {"raw": base64.b64encode(b"r").decode()}}})
     assert not (await leader.add()).error
     assert stored(leader, Secret, "keys").data == {"current": b"aaa", "own": b"x", "raw": b"r"}
