@@ -3,6 +3,7 @@
 It runs in a chroot that has only a loopback interface, and whose resolv.conf points to 127.0.0.1.
 """
 
+import ctypes
 import importlib
 import json
 import pkgutil
@@ -46,7 +47,10 @@ if __name__ == "__main__":
         importlib.import_module(module.name)
     for extension in (root / tree.PACKAGES).rglob("*.so"):
         name = str(extension.relative_to(root / tree.PACKAGES)).removeprefix("lib-dynload/").partition(".")[0]
-        importlib.import_module(name.replace("/", "."))
+        if name.startswith("Crypto/"):  # pycryptodome's libraries are not Python modules
+            ctypes.CDLL(str(extension))
+        else:
+            importlib.import_module(name.replace("/", "."))
     with socket.socket(type=socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 53))
         threading.Thread(target=answer_names, args=[server], daemon=True).start()
