@@ -428,7 +428,7 @@ async def test_only_members_can_use_raft_methods(roles: list[str], identity: str
         stranger = cluster.network.host("stranger", roles, "stranger:1", identity)
         term = cluster.stores[leader].status().term
         async with connect(stranger, cluster.members[leader]) as connection:
-            for name, params in (("raft", None), ("raft.snapshot", {"term": term + 5, "index": 1})):
+            for name, params in (("raft", {}), ("raft.snapshot", {"term": term + 5, "index": 1})):
                 with pytest.raises(Exception, match=r"may not use|no member|not a member|gone|closed"):
                     async with connection.stream(name, params) as stream:
                         await stream.send([{"type": "higher_term", "term": term + 5}])
