@@ -93,7 +93,8 @@ def _install_script(version: str, url: str, architectures: Sequence[str], key: S
 
 def _release_notes(version: str, url: str, key: SigningKey) -> str:
     changelog = (SOURCE / "CHANGELOG.md").read_text()
-    section = re.search(rf"^## {re.escape(version)}\n(.*?)(?=^## |\Z)", changelog, re.MULTILINE | re.DOTALL)
+    heading = rf"^## {re.escape(version)}(?: \(unreleased\))?\n"
+    section = re.search(rf"{heading}(.*?)(?=^## |\Z)", changelog, re.MULTILINE | re.DOTALL)
     if section is None:
         raise BuildError(f"CHANGELOG.md has no section `## {version}`: add one")
     changes = re.sub(r"\[([^]]+)\]\((?!https?:)[^)]+\)", r"\1", section[1].strip())  # relative links would be dead

@@ -176,7 +176,7 @@ def test_every_published_file_is_signed_and_the_notes_have_the_address(site: Sit
     assert names == {"install.sh", "orchestr8.whl", *(form.format(each) for form in forms for each in ARCHITECTURES)}
     notes = (site.directory / "notes.md").read_text()
     assert f"curl -fsSL {site.url}/install.sh | sudo sh" in notes
-    assert "### Upgrade notes" in notes and "](docs/" not in notes
+    assert "upgrades only from 0.3.0" in notes and "## 0.3.0" not in notes and "](docs/" not in notes
 
 
 def test_builds_that_do_not_match_the_release_are_not_published(empty_site: Site) -> None:
