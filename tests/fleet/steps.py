@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import itertools
 import json
 import re
 import time
@@ -154,6 +155,8 @@ def bring_the_host_back(fleet: Fleet) -> None:
 def lose_everything(fleet: Fleet) -> None:
     """lost-masters.md: restore on one new host. The lab has no systemd, so this starts the roles by hand."""
     cluster, saved = fleet.cluster, _back_up(fleet)
+    # A trial restore may be running, whose temporary claim has no backup.
+    claims = {f"{each['namespace']}/{each['claim']}" for each in _list_volumes(fleet) if not _is_trial(each)}
     former = [each.name for each in cluster.workers]
     for each in {*cluster.masters, *cluster.workers}:
         each.power_off()
@@ -170,12 +173,16 @@ def lose_everything(fleet: Fleet) -> None:
     cluster.start_workers()
     printed = fleet.shell("orchestr8 master init --await-restore")  # as --worker ends
     assert "the restore is complete" in printed
-    assert printed.count(": restored backup ") == len(_list_volumes(fleet))
+    assert set(re.findall(r"claim (\S+): restored backup ", printed)) == claims
     _allow_loss_since_backups(saved)
 
 
 def _list_volumes(fleet: Fleet) -> list[dict]:
     return json.loads(fleet.shell("orchestr8 volume list -A -o json", quiet=True))["volumes"]
+
+
+def _is_trial(volume: dict) -> bool:
+    return volume["claim"].endswith("-trial")
 
 
 def _gather_volumes(fleet: Fleet) -> str:
@@ -193,7 +200,7 @@ def _back_up(fleet: Fleet) -> dict[tuple[Application, Kind], float]:
     """Make the backups that the schedule would make within a day. Return up to when the data is reported as safe."""
     fleet.write()
     saved = {(each, kind): time.time() for each in fleet.applications for kind in each.kinds}
-    for each in _list_volumes(fleet):
+    for each in itertools.filterfalse(_is_trial, _list_volumes(fleet)):
         fleet.shell(f"orchestr8 volume backup {each['claim']} -n {each['namespace']}")
     until(
         "the images and the cluster's state are backed up",
