@@ -16,10 +16,11 @@ from orchestr8.api.cluster.upgrade_gate import Feature, require_upgraded
 from orchestr8.api.storage.backup_policy import ENABLED, is_opted_out
 from orchestr8.api.storage.host_directory import HAS_FILES, HOST_DIRECTORY, is_system_path
 from orchestr8.api.storage.volume import SELECTED_NODE
+from orchestr8.applications.names import digest, object_name
 from orchestr8.compose import workloads
 from orchestr8.compose.bind_sources import BindClaim, BindSources, MountedPath, bind_mounts
 from orchestr8.compose.files import HOME_PATH, IS_RELATIVE
-from orchestr8.compose.objects import BIND_SOURCE, Notes, Object, digest, filled, object_name
+from orchestr8.compose.objects import BIND_SOURCE, Notes, Object, filled
 from orchestr8.compose.project import Project
 
 BACKUP_KEY = "x-backup"

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.names import object_name
 from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.keys import BUILD_HINTS, UNSUPPORTED_BUILD_KEYS
 from orchestr8.compose.live import service_of
-from orchestr8.compose.objects import Object, label_value, object_name
+from orchestr8.compose.objects import Object, label_value
 from orchestr8.compose.project import Project
 from orchestr8.errors import BadRequest
 

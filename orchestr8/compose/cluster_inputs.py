@@ -12,9 +12,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from orchestr8.api.well_known import DOCKER_OPTIONS, RESTART_POLICY
+from orchestr8.applications.names import digest, object_name
 from orchestr8.compose import workloads
 from orchestr8.compose.inputs_digest import DigestKey
-from orchestr8.compose.objects import Object, claims_in, digest, filled, label_value, object_name
+from orchestr8.compose.objects import Object, claims_in, filled, label_value
 from orchestr8.compose.pods import PodGroup
 from orchestr8.compose.project import Project
 from orchestr8.compose.storage import CLAIM_NAME, Storage

@@ -9,8 +9,9 @@ from typing import Any
 from orchestr8.api.images import names as image_names
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
+from orchestr8.applications.names import object_name
 from orchestr8.compose import values
-from orchestr8.compose.objects import Notes, Object, filled, object_name
+from orchestr8.compose.objects import Notes, Object, filled
 from orchestr8.compose.project import Service, shared_namespaces
 
 _HEALTH_SECONDS, _START_INTERVAL_SECONDS, _RETRIES = 30, 5, 3  # Docker's defaults

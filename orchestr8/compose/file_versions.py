@@ -6,8 +6,9 @@ import copy
 from collections.abc import Iterable, Iterator, Mapping
 
 from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.applications.names import object_name
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, DigestKey, content_digest, inputs_digest
-from orchestr8.compose.objects import Object, object_name
+from orchestr8.compose.objects import Object
 
 REVISION_KINDS = ("ReplicaSet", "ControllerRevision")
 _VERSION_CHARS = 10

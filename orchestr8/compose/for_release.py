@@ -13,6 +13,7 @@ from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.applications.health import recorded_check, unhealthy_after_seconds
 from orchestr8.applications.hosts import HostChange, ingress_hosts, main_host
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import record_origin, recorded_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, images_of
@@ -33,7 +34,7 @@ from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.live import recorded_state, service_of
-from orchestr8.compose.objects import Notes, Object, ingress_name, label_value, object_name
+from orchestr8.compose.objects import Notes, Object, ingress_name, label_value
 from orchestr8.compose.pasted import load_pasted, pasted_sources
 from orchestr8.compose.pods import pod_groups
 from orchestr8.compose.project import Project

@@ -12,7 +12,8 @@ import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from orchestr8.compose.objects import Object, digest, labels, new_object, object_name
+from orchestr8.applications.names import digest, object_name
+from orchestr8.compose.objects import Object, labels, new_object
 
 INPUTS_DIGEST = "compose.orchestr8.io/inputs-digest"  # on a pod template
 

@@ -11,8 +11,9 @@ import re
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ALL_PORTS, DNS_ALIASES, RESOLVES_TO
+from orchestr8.applications.names import object_name
 from orchestr8.compose import values
-from orchestr8.compose.objects import Notes, Object, filled, label_value, labels, new_object, object_name
+from orchestr8.compose.objects import Notes, Object, filled, label_value, labels, new_object
 from orchestr8.compose.project import Project, Service, shared_namespaces
 
 _NETWORK_LABEL = "network.compose.orchestr8.io/"

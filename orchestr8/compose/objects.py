@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 import re
 from dataclasses import dataclass, field
 from typing import Any
 
 from orchestr8.api.validation import syntax
+from orchestr8.applications.names import PROJECT_LABEL, digest, object_name
 
 Object = dict[str, Any]
-PROJECT_LABEL = "compose.orchestr8.io/project"
 SERVICE_LABEL = "compose.orchestr8.io/service"
 SHARED_BY = "compose.orchestr8.io/services"  # on a pod with several services: their names, in container order
 SPEC_DIGEST = "compose.orchestr8.io/spec-digest"  # on a Job, which is immutable and must be re-created
@@ -25,20 +23,6 @@ API_VERSIONS = {
     "DaemonSet": "apps/v1",
     "Job": "batch/v1",
 }
-_NAME_CHARS = 63
-_DIGEST_CHARS = 10
-
-
-def digest(value: Any) -> str:
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:_DIGEST_CHARS]
-
-
-def object_name(*parts: str) -> str:
-    """Return a name valid for every kind: ``My_DB`` becomes ``my-db``. Long names are truncated and hashed."""
-    name = re.sub(r"[^a-z0-9]+", "-", "-".join(parts).lower()).strip("-")
-    if not name[:1].isalpha():
-        name = f"x-{name or digest(parts)}"
-    return name if len(name) <= _NAME_CHARS else f"{name[: _NAME_CHARS - _DIGEST_CHARS - 1]}-{digest(parts)}"
 
 
 def ingress_name(project: str) -> str:

@@ -7,10 +7,10 @@ from typing import Any
 
 from orchestr8.api.validation import syntax
 from orchestr8.applications.databases.objects import DatabaseRequest, check_request
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import HOSTS_MAX, host_problem, normalize_host, repeated_host
 from orchestr8.applications.project_request import ProjectDatabase, ProjectSettings
 from orchestr8.compose import values
-from orchestr8.compose.objects import object_name
 from orchestr8.compose.shapes import KeyProblem, ListOf, MapOf, Shape, Short
 from orchestr8.errors import Invalid
 

@@ -11,12 +11,13 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
+from orchestr8.applications.names import digest, object_name
 from orchestr8.compose import keys, values
 from orchestr8.compose.bind_sources import BindClaim, BindSources, bound_device
 from orchestr8.compose.binds import BACKUP_KEY, BindTarget
 from orchestr8.compose.coolify.generated import USED_VALUES
 from orchestr8.compose.files import VARIABLES
-from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name, repository_of
+from orchestr8.compose.objects import Notes, Object, filled, labels, new_object, repository_of
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
 _CLAIM_SIZE = "100Mi"  # only a reservation: the volume grows as it fills, and a claim cannot shrink

@@ -7,10 +7,11 @@ from collections.abc import Mapping, Sequence
 
 from orchestr8.api.pods.confinement import is_namespaced_sysctl
 from orchestr8.api.well_known import DOCKER_OPTIONS, FILL_FROM_IMAGE
+from orchestr8.applications.names import object_name
 from orchestr8.compose import container, workloads
 from orchestr8.compose.coolify.references import with_secret_references, with_secrets_in_variables
 from orchestr8.compose.networking import Networking
-from orchestr8.compose.objects import SHARED_BY, Notes, Object, filled, labels, object_name
+from orchestr8.compose.objects import SHARED_BY, Notes, Object, filled, labels
 from orchestr8.compose.pods import PodGroup
 from orchestr8.compose.project import Project
 from orchestr8.compose.storage import Storage

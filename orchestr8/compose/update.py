@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 import msgspec
 
 from orchestr8.api.apply.last_applied import last_applied
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.plan import (
     WORKLOAD_KINDS,
     Dependency,
@@ -22,7 +23,7 @@ from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.frontend import PROXY_PORTS
 from orchestr8.compose.live import annotation, service_of, services_in
-from orchestr8.compose.objects import PROJECT_LABEL, SPEC_DIGEST, Object, claims_in, filled, label_value
+from orchestr8.compose.objects import SPEC_DIGEST, Object, claims_in, filled, label_value
 from orchestr8.errors import Conflict
 
 _FILE_KINDS = ("Secret", "ConfigMap")

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
-from orchestr8.compose.objects import SPEC_DIGEST, Notes, Object, digest, filled, labels, new_object, object_name
+from orchestr8.applications.names import digest, object_name
+from orchestr8.compose.objects import SPEC_DIGEST, Notes, Object, filled, labels, new_object
 from orchestr8.compose.project import Project, Service
 
 UNREAD_ROUTES = "no proxy reads routes from labels: create an Ingress"

@@ -11,10 +11,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from orchestr8.applications.names import digest, object_name
 from orchestr8.applications.objects import host_problem, normalize_host
 from orchestr8.compose import values
 from orchestr8.compose.coolify.generated import GENERATED, SIGNING_KEY
-from orchestr8.compose.objects import Object, digest, object_name
+from orchestr8.compose.objects import Object
 from orchestr8.compose.shapes import long_form
 from orchestr8.compose.variables import interpolate
 

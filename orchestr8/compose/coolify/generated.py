@@ -13,7 +13,8 @@ import re
 import string
 from collections.abc import Iterator, Mapping
 
-from orchestr8.compose.objects import Object, label_value, new_object, object_name
+from orchestr8.applications.names import object_name
+from orchestr8.compose.objects import Object, label_value, new_object
 
 GENERATED = re.compile(
     r"SERVICE_(PASSWORD(?:WITHSYMBOLS)?|(?:LOWERCASE)?USER|(?:REAL)?BASE64|HEX|SUPABASEANON|SUPABASESERVICE)"

@@ -11,7 +11,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from orchestr8.compose.objects import object_name, repository_of
+from orchestr8.applications.names import object_name
+from orchestr8.compose.objects import repository_of
 from orchestr8.compose.project import Project
 
 DOCKER_STOPPED = "compose.orchestr8.io/docker-stopped"  # on the ConfigMap, while a move may start the services

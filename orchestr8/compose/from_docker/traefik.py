@@ -13,6 +13,7 @@ import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from orchestr8.applications.names import digest, object_name
 from orchestr8.applications.objects import HTTP_ONLY, INGRESS_CLASS, LITERAL_PATHS, STRIP_PREFIX, USE_CLUSTER_CA
 from orchestr8.compose.from_docker.traefik_config import items
 from orchestr8.compose.from_docker.traefik_routers import (
@@ -37,17 +38,7 @@ from orchestr8.compose.from_docker.traefik_setup import (
     service_labels,
     setup_secret,
 )
-from orchestr8.compose.objects import (
-    SERVICE_LABEL,
-    Notes,
-    Object,
-    digest,
-    label_value,
-    labels,
-    new_object,
-    object_name,
-    repository_of,
-)
+from orchestr8.compose.objects import SERVICE_LABEL, Notes, Object, label_value, labels, new_object, repository_of
 from orchestr8.compose.project import Project
 from orchestr8.compose.workloads import UNREAD_ROUTES
 

@@ -9,11 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
+from orchestr8.applications.names import object_name
 from orchestr8.compose.from_docker import traefik_config
 from orchestr8.compose.from_docker.containers import DockerContainer
 from orchestr8.compose.from_docker.traefik_config import groups, is_true, items
 from orchestr8.compose.from_docker.traefik_rules import meets_constraints, parse_rule
-from orchestr8.compose.objects import Notes, Object, new_object, object_name
+from orchestr8.compose.objects import Notes, Object, new_object
 from orchestr8.compose.project import Project
 from orchestr8.errors import BadRequest
 

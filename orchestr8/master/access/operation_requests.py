@@ -26,8 +26,8 @@ from orchestr8.api.operation import (
 )
 from orchestr8.api.operation_limits import too_long_texts
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.backup.key_sync import shared_key
-from orchestr8.compose.objects import PROJECT_LABEL, object_name
 from orchestr8.errors import Conflict, Invalid, TooManyRequests
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import account_uid

@@ -24,11 +24,11 @@ from orchestr8.applications.build_objects import build_inputs_digest
 from orchestr8.applications.build_placement import CannotBuild, choose_architecture, choose_node
 from orchestr8.applications.git_release import check_project_options, names_project
 from orchestr8.applications.hosts import HostChange
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import Document
 from orchestr8.applications.procfile_options import ProcfileOptions, procfile_options
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, ServiceBuild
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import Unavailable
 from orchestr8.master.applications.build import reuse_image
 from orchestr8.master.applications.holds import choose_commit

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from orchestr8.api.application import DEFINITION, STORED_KIND
 from orchestr8.api.operation import STORED_KIND as OPERATION_KIND
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.compose.membership import application_of
+from orchestr8.applications.boundary import application_of
 from orchestr8.master.applications.reconcile import decide
 from orchestr8.master.controllers import Controller
 from orchestr8.master.sources import record

@@ -14,8 +14,8 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import SOURCE_MARK
+from orchestr8.applications.names import digest
 from orchestr8.applications.spec import synchronized, with_options
-from orchestr8.compose.objects import digest
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state.application_members import find_application

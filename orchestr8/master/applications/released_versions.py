@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from orchestr8.api.application import Application
 from orchestr8.api.encoding import codec
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.names import digest, object_name
 from orchestr8.applications.plan import images_of
-from orchestr8.compose.objects import digest, object_name
 from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState

@@ -8,10 +8,10 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import Document, SpecEdit
 from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import BadRequest
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization

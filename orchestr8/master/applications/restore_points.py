@@ -9,11 +9,11 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume, is_locally_provisioned
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.plan import ReleasePlan
 from orchestr8.applications.restore_point import PlannedRestorePoint, written_claims
 from orchestr8.applications.variables import variable_references
-from orchestr8.compose.membership import application_of
 from orchestr8.master.applications.pods import find_workload
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.clones.record import find_copy

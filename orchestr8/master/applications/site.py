@@ -11,9 +11,9 @@ from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications import site_check
 from orchestr8.applications.hosts import HostChange, main_host, opened_hosts
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL, Document
 from orchestr8.applications.site_check import ProxyResult, SiteObstacle
-from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi

@@ -8,7 +8,7 @@ from __future__ import annotations
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.site_traffic import ERRORS, REQUESTS, add_rows
 from orchestr8.api.operation import NOTE, RESULT, SUCCEEDED, WATCH, OperationSpec
-from orchestr8.compose.objects import digest
+from orchestr8.applications.names import digest
 from orchestr8.master.access.operation_requests import sealed
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_workload

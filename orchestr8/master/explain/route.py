@@ -21,7 +21,7 @@ from orchestr8.api.operation import GROUP
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.validation import syntax
-from orchestr8.compose.membership import application_of
+from orchestr8.applications.boundary import application_of
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.operation import CLAIM
-from orchestr8.compose.membership import application_of
+from orchestr8.applications.boundary import application_of
 from orchestr8.errors import Conflict
 from orchestr8.manifests.user_fields import Document
 from orchestr8.master.history.entry import DELETED, HistoryEntry

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.compose.membership import MEMBER_KINDS
+from orchestr8.applications.boundary import MEMBER_KINDS
 from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.pages import PagedEntries
 from orchestr8.master.history.revision_index import RevisionIndex

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from orchestr8.applications.boundary import MEMBER_KINDS, application_of
 from orchestr8.compose.live import service_of
-from orchestr8.compose.membership import MEMBER_KINDS, application_of
 from orchestr8.errors import Conflict
 from orchestr8.master.history.entry import DELETED
 from orchestr8.master.history.ledger import Ledger

@@ -29,10 +29,10 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.project_rollback import ServiceRevisions, plan_project_rollback
 from orchestr8.applications.rollback import restored_template
 from orchestr8.compose.file_versions import rollback_warnings
-from orchestr8.compose.membership import application_of
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import FeatureDeps

@@ -26,9 +26,9 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import DATABASE_LABEL, claim_name
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import object_names
-from orchestr8.compose.objects import PROJECT_LABEL, object_name
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.state.concealment import reveal
 from orchestr8.master.state.object_state import pods_of

@@ -8,11 +8,11 @@ from collections.abc import Iterable
 import msgspec
 
 from orchestr8.api.operation import CLAIM
+from orchestr8.applications.boundary import MEMBER_KINDS, application_of, referenced_names
 from orchestr8.applications.clone import ISSUED_MARKS
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.applications.objects import Document, annotations_of
-from orchestr8.compose.membership import MEMBER_KINDS, application_of, referenced_names
 from orchestr8.errors import Conflict, Forbidden, Unavailable
 from orchestr8.manifests import export
 from orchestr8.master.apiserver.fairness.executor import TimeSlice

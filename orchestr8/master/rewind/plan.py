@@ -19,11 +19,11 @@ from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.trash_entry import DELETED
 from orchestr8.api.storage.unprotected_data import TEMPORARY, UNSUPPORTED, UnprotectedData
 from orchestr8.api.storage.volume import is_locally_provisioned
+from orchestr8.applications.boundary import MEMBER_KINDS, referenced_names
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import Database, clients_of
+from orchestr8.applications.names import digest
 from orchestr8.applications.objects import Document
-from orchestr8.compose.membership import MEMBER_KINDS, referenced_names
-from orchestr8.compose.objects import digest
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unavailable
 from orchestr8.limits import REWIND_SECONDS
 from orchestr8.master.access.identity import Identity

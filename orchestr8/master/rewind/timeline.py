@@ -10,7 +10,7 @@ import msgspec
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.images.names import with_short_digest
 from orchestr8.api.operation import CLAIM, REWIND_POINT_PREFIX
-from orchestr8.compose.membership import MEMBER_KINDS
+from orchestr8.applications.boundary import MEMBER_KINDS
 from orchestr8.errors import Orchestr8Error
 from orchestr8.limits import REWIND_SECONDS
 from orchestr8.manifests import diff

@@ -9,7 +9,8 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import RELEASED_BY
 from orchestr8.applications.hosts import ingress_hosts
-from orchestr8.compose.objects import PROJECT_LABEL, SPEC_DIGEST, digest, ingress_name
+from orchestr8.applications.names import PROJECT_LABEL, digest
+from orchestr8.compose.objects import SPEC_DIGEST, ingress_name
 from orchestr8.errors import BadRequest
 from orchestr8.master.state.application_members import ApplicationMembers, Workload
 from orchestr8.store.view import View

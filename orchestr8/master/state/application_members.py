@@ -20,13 +20,14 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.clone import ISSUED_MARKS
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWS
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.applications.variables import variable_references
-from orchestr8.compose.membership import application_of
-from orchestr8.compose.objects import PROJECT_LABEL, SERVICE_LABEL, ingress_name
+from orchestr8.compose.objects import SERVICE_LABEL, ingress_name
 from orchestr8.store.view import View
 
 T = TypeVar("T", bound=Object)

@@ -32,10 +32,10 @@ from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths
-from orchestr8.compose.membership import application_of
-from orchestr8.compose.objects import PROJECT_LABEL
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.view import View

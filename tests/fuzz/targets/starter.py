@@ -7,9 +7,9 @@ import re
 
 from orchestr8 import limits
 from orchestr8.api.images.dockerfile.syntax import OPTIONS, split_instructions
+from orchestr8.applications.names import object_name
 from orchestr8.applications.procfile import read_procfile, shell_script
 from orchestr8.applications.starter_dockerfile import compose_dockerfile
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import BadRequest
 from tests.fuzz.target import Target
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orchestr8.api.images.builds import ImageDetails
+from orchestr8.applications.names import object_name
 from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.cli.applications.builds.images import ImageBuild, has_earlier_build
@@ -20,7 +21,6 @@ from orchestr8.compose.builds import built_services, read_build, running_builds
 from orchestr8.compose.container import default_image
 from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.from_docker.images import imports_name, read_imports
-from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
 from orchestr8.errors import BadRequest, Forbidden
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
+from orchestr8.applications.names import object_name
 from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.applications.app_releases import run_release
@@ -37,7 +38,7 @@ from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST
 from orchestr8.compose.live import annotation, service_of, services_in
-from orchestr8.compose.objects import BIND_SOURCE, Object, object_name
+from orchestr8.compose.objects import BIND_SOURCE, Object
 from orchestr8.compose.project import load, read_local
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 

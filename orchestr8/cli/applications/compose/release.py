@@ -9,6 +9,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.applications.project_request import ProjectRequest
@@ -28,7 +29,6 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.compose.bind_sources import BindSources, RecordedBinds, local_kinds
 from orchestr8.compose.bundle import pack
-from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project
 from orchestr8.errors import Orchestr8Error
 from orchestr8.manifests.export import as_manifest

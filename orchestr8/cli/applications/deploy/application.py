@@ -12,6 +12,7 @@ from orchestr8.api.application import ApplicationSource
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import APPLICATION_LABEL, ApplicationOrigin, DeployOptions, Document, main_container
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.release_request import ReleaseRequest, check_request
@@ -33,7 +34,6 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import Invalid
 from orchestr8.manifests.export import as_manifest
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import ApplicationSource
 from orchestr8.applications.hosts import HostChange, main_host
+from orchestr8.applications.names import object_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.applications.app_releases import describe_commit
 from orchestr8.cli.applications.builds.compose import build_request
@@ -29,7 +30,7 @@ from orchestr8.compose import frontend as frontends
 from orchestr8.compose.bind_sources import BindSources
 from orchestr8.compose.builds import built_services
 from orchestr8.compose.files import Options, ProjectFiles
-from orchestr8.compose.objects import ingress_name, object_name
+from orchestr8.compose.objects import ingress_name
 from orchestr8.compose.project import Project, load_files, read_local
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from orchestr8.api.application import BuildOptions
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import ApplicationOrigin
 from orchestr8.applications.origin import dockerfile_name, replacement_error
 from orchestr8.cli.applications.deploy.request import DeployRequest
@@ -17,7 +18,6 @@ from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.compose import COMPOSE_FILE_NAMES
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 
 _RECORD, _RECORD_ENTRIES = "deployed", 200

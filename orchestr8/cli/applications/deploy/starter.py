@@ -13,6 +13,7 @@ import click
 
 from orchestr8.api.application import WorkerSpec
 from orchestr8.api.images.builds import DOCKERFILE_NAMES
+from orchestr8.applications.names import object_name
 from orchestr8.applications.procfile import PROCFILE_LABEL
 from orchestr8.applications.procfile_options import procfile_options
 from orchestr8.applications.release_request import ReleaseRequest
@@ -20,7 +21,6 @@ from orchestr8.applications.starter_dockerfile import DOCKERIGNORE, INSPECTED, c
 from orchestr8.cli.applications.builds.context import read_text
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.compose.objects import object_name
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
 

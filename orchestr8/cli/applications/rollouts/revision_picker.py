@@ -66,8 +66,8 @@ def has_terminal() -> bool:
 
 def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
     """Print the diff between the current pod template and that of a revision."""
+    from orchestr8.applications.boundary import application_of
     from orchestr8.applications.rollback import restored_template
-    from orchestr8.compose.membership import application_of
     from orchestr8.manifests import yaml_values
 
     is_application = application_of(workload["metadata"].get("labels") or {})

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from orchestr8.applications.boundary import application_of, referenced_names
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.cli.objects.workloads.applications import LiveApplication
-from orchestr8.compose.membership import application_of, referenced_names
 
 
 def application_objects(app: LiveApplication, documents: Sequence[Document]) -> list[Document]:

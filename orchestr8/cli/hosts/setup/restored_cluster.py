@@ -17,6 +17,7 @@ from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from orchestr8.api.storage.unprotected_data import UnprotectedData, unprotected_in
 from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
+from orchestr8.applications.boundary import application_of
 from orchestr8.cli.data.image_distribution import IMAGES_PATH
 from orchestr8.cli.hosts.setup.restore_report import SiteOwner, check_host_data, print_not_restored, print_outcome
 from orchestr8.cli.objects.site import site_problem
@@ -25,7 +26,6 @@ from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.problem_list import print_reported_problems
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.compose.membership import application_of
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
 from orchestr8.util.terminal_text import sanitized
 

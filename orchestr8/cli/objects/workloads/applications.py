@@ -8,11 +8,12 @@ from typing import Any, NamedTuple
 
 from orchestr8.api.application import KIND, PLURAL, ApplicationSpec, ApplicationStatus
 from orchestr8.api.operation import FINAL_PHASES, GROUP, convert_or_default
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.cli.objects.workloads.rollouts import KINDS
 from orchestr8.cli.output.failures import NOT_FOUND, Failure, failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.client.resources import Resource
-from orchestr8.compose.objects import PROJECT_LABEL, label_value, object_name
+from orchestr8.compose.objects import label_value
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 APPLICATIONS = Resource(GROUP, "v1", PLURAL, KIND, namespaced=True)

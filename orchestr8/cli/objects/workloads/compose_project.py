@@ -13,13 +13,14 @@ from pathlib import Path
 import click
 
 from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.objects.change.delete import wait_for_deletion
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.client.resources import Resource
 from orchestr8.compose.convert import NO_NODE
 from orchestr8.compose.live import annotation
-from orchestr8.compose.objects import API_VERSIONS, BIND_NODE, PROJECT_LABEL, Object, label_value, object_name
+from orchestr8.compose.objects import API_VERSIONS, BIND_NODE, Object, label_value
 from orchestr8.errors import AlreadyExists, Forbidden, NotFound
 
 CLAIM = "PersistentVolumeClaim"

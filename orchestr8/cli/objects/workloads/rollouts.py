@@ -18,12 +18,12 @@ from orchestr8.api.workloads.revision_list import (
     revisions_among,
     revisions_resource,
 )
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.client.resources import with_query
 from orchestr8.compose.file_versions import rollback_warnings
-from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 
 KINDS = ("Deployment", "StatefulSet", "DaemonSet")

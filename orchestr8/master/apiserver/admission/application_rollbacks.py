@@ -13,6 +13,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.operation import REWIND
 from orchestr8.api.well_known import BROKEN_BY_MIGRATION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL, annotations_of
 from orchestr8.applications.rollback import (
     DEPLOY_OPTIONS,
@@ -21,7 +22,6 @@ from orchestr8.applications.rollback import (
     keep_deploy_options,
     rollback_warnings,
 )
-from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import (

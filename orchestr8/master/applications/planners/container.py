@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.operation import BAD_OPTION
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.edited_objects import follower_object, unmount, without_removed
 from orchestr8.applications.facts import ImageFacts
 from orchestr8.applications.hosts import HostChange
@@ -45,7 +46,6 @@ from orchestr8.applications.release_request import (
 )
 from orchestr8.applications.update import CLAIM, object_names, with_volume
 from orchestr8.applications.variables import new_secrets
-from orchestr8.compose.membership import application_of
 from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound
 from orchestr8.master.applications.build import build_image
 from orchestr8.master.applications.facts import find_image_facts, read_facts

@@ -5,9 +5,9 @@ from __future__ import annotations
 import base64
 from collections.abc import Collection, Mapping
 
+from orchestr8.applications.boundary import referenced_names
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.compose.coolify.generated import USED_VALUES, VALUE_KEY, new_secrets, secret_name
-from orchestr8.compose.membership import referenced_names
 from orchestr8.errors import Conflict
 from orchestr8.master.applications.requester import RequesterApi
 

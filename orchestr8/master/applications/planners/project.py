@@ -16,6 +16,7 @@ from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.followed_images import RunningPins
 from orchestr8.applications.image_volumes import volume_paths
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import ProjectRequest, UpOptions
@@ -30,7 +31,7 @@ from orchestr8.compose.from_docker.images import DOCKER_STOPPED, imports_name
 from orchestr8.compose.from_docker.traefik import ROUTE_LABEL
 from orchestr8.compose.inputs_digest import digest_of, recorded_key
 from orchestr8.compose.live import annotation
-from orchestr8.compose.objects import PROJECT_LABEL, ingress_name, label_value, object_name
+from orchestr8.compose.objects import ingress_name, label_value
 from orchestr8.compose.update import ProjectUpdate, is_outdated_job
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.applying import apply_object, naming_object

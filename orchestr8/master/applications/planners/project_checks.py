@@ -13,6 +13,7 @@ from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
 from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import DATABASE_URL, DeployOptions, Document
 from orchestr8.applications.origin import check_same_origin, recorded_origin
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, object_key
@@ -22,7 +23,7 @@ from orchestr8.compose.bind_sources import BindNodes
 from orchestr8.compose.convert import ExternalObject
 from orchestr8.compose.for_release import ProjectConversion
 from orchestr8.compose.live import annotation, claims_apart
-from orchestr8.compose.objects import BIND_SOURCE, PROJECT_LABEL, label_value
+from orchestr8.compose.objects import BIND_SOURCE, label_value
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.site import read_host_report

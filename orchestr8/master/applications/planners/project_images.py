@@ -11,10 +11,11 @@ from orchestr8.api.operation import RESULT
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.images import digest_in
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import LiveContainer, containers_of
-from orchestr8.compose.objects import PROJECT_LABEL, label_value
+from orchestr8.compose.objects import label_value
 from orchestr8.master.applications.inspection import (
     InspectingNodes,
     Inspection,

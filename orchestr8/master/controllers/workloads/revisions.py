@@ -33,8 +33,8 @@ from orchestr8.api.well_known import (
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet, ReplicaSetSpec
 from orchestr8.api.workloads.stateful import ControllerRevision, StatefulSet
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
-from orchestr8.compose.objects import PROJECT_LABEL
 from orchestr8.master.controllers.workloads.workload_pods import with_controller
 from orchestr8.master.state.object_state import is_controlled_by
 from orchestr8.store.plan import Create, Remove, Update, Write

@@ -14,11 +14,11 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.images.builds import DOCKERFILE_NAMES, SECRET_ID
 from orchestr8.applications.git_release import GitBuild
+from orchestr8.applications.names import object_name
 from orchestr8.compose.bind_sources import BindSources, bind_mounts
 from orchestr8.compose.builds import BuildSection, built_services, read_build
 from orchestr8.compose.bundle import pack
 from orchestr8.compose.files import VARIABLES, Options
-from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project, load_files
 from orchestr8.compose.pushed import check_pushed
 from orchestr8.errors import BadRequest

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from orchestr8.applications.names import object_name
 from orchestr8.applications.plan import object_key
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest
@@ -13,7 +14,7 @@ from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.client.manifests import Manifest
 from orchestr8.compose.from_docker import traefik
-from orchestr8.compose.objects import Object, object_name
+from orchestr8.compose.objects import Object
 
 _CONFLICT = 4
 _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")

@@ -5,7 +5,7 @@ import pytest
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.backup_policy import ENABLED
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS
-from orchestr8.compose.objects import PROJECT_LABEL
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.master.cluster_backups.volume_changes import describe_volume_changes
 from orchestr8.master.storage.health.backups import backup_coverage
 from orchestr8.master.storage.health.unprotected import unprotected_problems

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWS
+from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.objects import APPLICATION_LABEL
-from orchestr8.compose.objects import PROJECT_LABEL, object_name
 
 _REFERENCES = {
     **dict.fromkeys(("secretName", "secret", "secretRef", "secretKeyRef", "imagePullSecrets"), "Secret"),
