@@ -19,7 +19,7 @@ from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.trash_entry import DELETED
 from orchestr8.api.storage.unprotected_data import TEMPORARY, UNSUPPORTED, UnprotectedData
 from orchestr8.api.storage.volume import is_locally_provisioned
-from orchestr8.applications.boundary import MEMBER_KINDS, referenced_names
+from orchestr8.applications.boundary import MEMBER_KINDS, WORKLOAD_KINDS, referenced_names
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import Database, clients_of
 from orchestr8.applications.names import digest
@@ -35,7 +35,6 @@ from orchestr8.master.rewind.branch import find_branch
 from orchestr8.master.rewind.data import ClaimVersions, EarlierClaimData, find_in_archive
 from orchestr8.master.rewind.objects import ObjectChange, find_change
 from orchestr8.master.rewind.past import NamespaceVersion, label_of, read_revisions, read_version
-from orchestr8.master.rewind.stopping import WORKLOAD_KINDS
 from orchestr8.master.sources.record import all_sources
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
 from orchestr8.master.storage.health.unprotected import exclusion_command

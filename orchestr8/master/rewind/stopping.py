@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import copy
 
+from orchestr8.applications.boundary import WORKLOAD_KINDS
 from orchestr8.manifests.user_fields import Document
 
-WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
 # The value is the number of replicas. An annotation would be copied to the ReplicaSet, and return with a rollback.
 _STOPPED = "orchestr8.io/stopped-by-rewind"
 
