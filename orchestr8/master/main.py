@@ -78,7 +78,7 @@ from orchestr8.master.status.store_health import record_lost_writes, record_stor
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.metrics import volume_series
 from orchestr8.master.storage.purges import audit_purge
-from orchestr8.master.storage.rollback.automatic import snapshot_before_update
+from orchestr8.master.storage.restore_points.automatic import snapshot_before_update
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls

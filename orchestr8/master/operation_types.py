@@ -37,7 +37,7 @@ from orchestr8.master.operations.declarations import (
     declare_watch,
 )
 from orchestr8.master.operations.requested import OperationType
-from orchestr8.master.rewind.operation import perform_rewind, undo_rewind
+from orchestr8.master.past.operation import perform_rewind, undo_rewind
 from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
 from orchestr8.master.storage.access.lock_steps import release_all_step
 from orchestr8.master.storage.backups.jobs import perform_backup

@@ -23,7 +23,7 @@ MODULES = (
     "orchestr8.master.explain.route",
     "orchestr8.master.hosts.builds",
     "orchestr8.master.operation_types",
-    "orchestr8.master.rewind.route",
+    "orchestr8.master.past.route",
     "orchestr8.master.sources.rendering",
     "orchestr8.master.storage.backups.jobs",
     "orchestr8.master.storage.recovery.archiver",

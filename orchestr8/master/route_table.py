@@ -56,7 +56,7 @@ def _import_handler(name: str) -> OwnRoute:
         case "restore-points":
             from orchestr8.master.storage.rollback.points_route import answer
         case "rewind":
-            from orchestr8.master.rewind.route import answer
+            from orchestr8.master.past.route import answer
         case "rollback":
             from orchestr8.master.storage.rollback.route import answer
         case "volumes":

@@ -156,7 +156,7 @@ AREAS = {
         "cluster/plugins cluster/pods/test_devices.py kubernetes/test_device_allocation.py",
     ),
     "rewind": Area(
-        "master/rewind cli/applications/rollouts/rewind.py",
+        "master/past cli/applications/rollouts/rewind.py",
         "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py fleet",
         unused_by="demo clients cluster faults kubernetes network other-haproxy plugins podman-* vm-*",
     ),

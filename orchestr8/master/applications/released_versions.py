@@ -20,7 +20,7 @@ from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
-from orchestr8.master.storage.rollback.notes import revisions_of
+from orchestr8.master.storage.restore_points.notes import revisions_of
 from orchestr8.store.view import View
 
 _VERSIONS_KEPT = 10

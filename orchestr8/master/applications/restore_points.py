@@ -21,8 +21,8 @@ from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.state.application_members import ApplicationMembers
-from orchestr8.master.storage.rollback.automatic import report_failures, take_restore_point
-from orchestr8.master.storage.rollback.claims import describe_failures, snapshot_claims
+from orchestr8.master.storage.restore_points.automatic import report_failures, take_restore_point
+from orchestr8.master.storage.restore_points.claims import describe_failures, snapshot_claims
 from orchestr8.master.volume_rules.backup_target import read_target
 
 

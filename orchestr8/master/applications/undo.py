@@ -26,8 +26,8 @@ from orchestr8.master.applications.writing import remove_objects
 from orchestr8.master.operations.requested import OperationRun, is_transient
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.status.operation_checks import describe_earlier_failures, describe_outages
-from orchestr8.master.storage.rollback import notes
-from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_claims
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import list_snapshots, snapshot_claims
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
 _LIST_SECONDS = 5.0

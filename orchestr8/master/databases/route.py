@@ -35,13 +35,13 @@ from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.recovery.history import database_claims, read_history
-from orchestr8.master.storage.rollback.claims import (
+from orchestr8.master.storage.restore_points.claims import (
     create_snapshots,
     describe_failures,
     list_snapshots,
     snapshot_claims,
 )
-from orchestr8.master.storage.rollback.notes import build_note, fingerprint
+from orchestr8.master.storage.restore_points.notes import build_note, fingerprint
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 

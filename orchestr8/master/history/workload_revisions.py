@@ -46,7 +46,7 @@ from orchestr8.master.history.recorder import History
 from orchestr8.master.history.removed_services import check_no_removed_services
 from orchestr8.master.history.rollouts import Rollout, rollouts
 from orchestr8.master.state.application_members import ApplicationMembers
-from orchestr8.master.storage.rollback.notes import check_claims_exist
+from orchestr8.master.storage.restore_points.notes import check_claims_exist
 from orchestr8.store.view import View
 
 _KINDS: dict[str, type[Deployment | StatefulSet | DaemonSet]] = {

@@ -43,8 +43,8 @@ from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.outages import is_working
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.releases import recorded_outages
-from orchestr8.master.storage.rollback.claims import snapshot_claims
-from orchestr8.master.storage.rollback.notes import WORKLOAD_TYPES
+from orchestr8.master.storage.restore_points.claims import snapshot_claims
+from orchestr8.master.storage.restore_points.notes import WORKLOAD_TYPES
 from orchestr8.problems import subject_of
 from orchestr8.store.view import View
 

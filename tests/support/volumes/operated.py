@@ -39,7 +39,7 @@ from orchestr8.master.operations.runner import run_operations
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.storage.provisioning.bindings import bound_claim, bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import provision_local_volume
-from orchestr8.master.storage.rollback.automatic import snapshot_before_update
+from orchestr8.master.storage.restore_points.automatic import snapshot_before_update
 from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.store.command import Delete, Txn
 from tests.support.history.cluster import DEPLOYMENTS, MERGE, HistoryApi, deployment

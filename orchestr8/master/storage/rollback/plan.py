@@ -17,15 +17,16 @@ from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.rollback import notes, steps
-from orchestr8.master.storage.rollback.claims import (
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import (
     Failures,
     call_nodes,
     describe_failures,
     list_snapshots,
     snapshot_claims,
 )
-from orchestr8.master.storage.rollback.notes import Workload
+from orchestr8.master.storage.restore_points.notes import Workload
+from orchestr8.master.storage.rollback import steps
 from orchestr8.master.storage.rollback.points import RestorePoint, RestorePoints
 from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.master.volume_rules.unprotected import unprotected_among

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.master.storage.rollback import notes
-from orchestr8.master.storage.rollback.notes import Workload
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.notes import Workload
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.clock import to_seconds
 

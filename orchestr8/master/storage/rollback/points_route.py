@@ -12,8 +12,8 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.storage.rollback import notes
-from orchestr8.master.storage.rollback.claims import list_snapshots, snapshot_claims
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import list_snapshots, snapshot_claims
 from orchestr8.master.storage.rollback.plan import restore_points
 
 _LIST_SECONDS = 5.0

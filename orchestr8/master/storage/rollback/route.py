@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.operations.route import operation_spec, start_operation
-from orchestr8.master.storage.rollback.notes import WORKLOAD_TYPES, name_of
+from orchestr8.master.storage.restore_points.notes import WORKLOAD_TYPES, name_of
 from orchestr8.master.storage.rollback.plan import describe_plan, plan_rollback
 from orchestr8.master.storage.rollback.runner import check_token, rollback_permissions
 

@@ -43,16 +43,17 @@ from orchestr8.master.state.batches import TransactionStep, put
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.rollback import notes, steps
-from orchestr8.master.storage.rollback.claims import (
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import (
     call_nodes,
     create_snapshots,
     describe_failures,
     list_snapshots,
     record_event,
 )
+from orchestr8.master.storage.restore_points.notes import Workload
+from orchestr8.master.storage.rollback import steps
 from orchestr8.master.storage.rollback.compose_jobs import outdate_jobs_step
-from orchestr8.master.storage.rollback.notes import Workload
 from orchestr8.master.storage.rollback.plan import RollbackPlan, plan_rollback
 from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.master.volume_rules.matching import node_holding

@@ -18,7 +18,7 @@ from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_fo
 from orchestr8.errors import Conflict
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.storage.access.lock_steps import current_volume, pinned, put_step
-from orchestr8.master.storage.rollback.notes import Workload, images_of
+from orchestr8.master.storage.restore_points.notes import Workload, images_of
 from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View

@@ -27,7 +27,7 @@ from orchestr8.master.controllers.network.request_holds import expects_pod
 from orchestr8.master.explain.applications import explain_application
 from orchestr8.master.operations import route as operations_route
 from orchestr8.master.status.problems.listing import state_problems
-from orchestr8.master.storage.rollback import notes
+from orchestr8.master.storage.restore_points import notes
 from orchestr8.master.storage.rollback import route as rollback_route
 from tests.support.history.cluster import DEPLOYMENTS, MERGE, deployment
 from tests.support.volumes.operated import API_CONTROLLERS, OPERATIONS, OperatedApp

@@ -19,7 +19,7 @@ from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operation_types import OPERATION_TYPES
 from orchestr8.master.operations.objects import status_step
 from orchestr8.master.operations.output import with_lines
-from orchestr8.master.rewind.plan import RewindParameters
+from orchestr8.master.past.plan import RewindParameters
 from orchestr8.master.state.batches import put, transaction
 from orchestr8.store.command import Txn
 from tests.support.history.cluster import MERGE

@@ -10,7 +10,7 @@ import pytest
 from orchestr8.api.encoding import codec
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.errors import Conflict, NotFound
-from orchestr8.master.storage.rollback import notes
+from orchestr8.master.storage.restore_points import notes
 from orchestr8.master.storage.rollback.points import RestorePoints
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from tests.support.history.cluster import deployment

@@ -23,7 +23,7 @@ from orchestr8.api.workloads.jobs import Job, JobCondition, JobStatus
 from orchestr8.compose.objects import SPEC_DIGEST
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.storage.rollback.automatic import snapshot_before_update
+from orchestr8.master.storage.restore_points.automatic import snapshot_before_update
 from orchestr8.store.command import Delete, Txn
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.support.apiserver.read_access import ANN, RBAC

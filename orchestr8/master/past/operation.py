@@ -29,18 +29,18 @@ from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, Step, is_transient, wait_for_starting
 from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.operations.writes import propose_steps
-from orchestr8.master.rewind.branch import find_branch, pause_step
-from orchestr8.master.rewind.data import ClaimVersions, EarlierClaimData, ask_node, snapshot_volume
-from orchestr8.master.rewind.objects import find_change
-from orchestr8.master.rewind.past import read_revisions, read_version
-from orchestr8.master.rewind.plan import POINT_FORMAT, RewindParameters, plan_rewind, rewind_api
-from orchestr8.master.rewind.stopping import resumed, stopped
+from orchestr8.master.past.branch import find_branch, pause_step
+from orchestr8.master.past.data import ClaimVersions, EarlierClaimData, ask_node, snapshot_volume
+from orchestr8.master.past.objects import find_change
+from orchestr8.master.past.plan import POINT_FORMAT, RewindParameters, plan_rewind, rewind_api
+from orchestr8.master.past.stopping import resumed, stopped
+from orchestr8.master.past.versions import read_revisions, read_version
 from orchestr8.master.sources.route import restore_source
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.storage.access import lock_steps
-from orchestr8.master.storage.rollback import notes
-from orchestr8.master.storage.rollback.claims import list_snapshots
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import list_snapshots
 from orchestr8.master.storage.rollback.compose_jobs import outdate_jobs_step
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CREATE, SNAPSHOT_ROLL_BACK, SnapshotReference, SnapshotRequest

@@ -16,9 +16,9 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.operations.route import operation_spec, start_operation
-from orchestr8.master.rewind.past import label_of
-from orchestr8.master.rewind.plan import RewindParameters, plan_rewind, rewind_api
-from orchestr8.master.rewind.timeline import read_timeline
+from orchestr8.master.past.plan import RewindParameters, plan_rewind, rewind_api
+from orchestr8.master.past.timeline import read_timeline
+from orchestr8.master.past.versions import label_of
 from orchestr8.master.storage.rollback.runner import rollback_permissions
 
 

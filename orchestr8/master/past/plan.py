@@ -31,10 +31,10 @@ from orchestr8.master.access.operation_requests import ACTING_RELEASE, operation
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.requester import RequesterApi
-from orchestr8.master.rewind.branch import find_branch
-from orchestr8.master.rewind.data import ClaimVersions, EarlierClaimData, find_in_archive
-from orchestr8.master.rewind.objects import ObjectChange, find_change
-from orchestr8.master.rewind.past import NamespaceVersion, label_of, read_revisions, read_version
+from orchestr8.master.past.branch import find_branch
+from orchestr8.master.past.data import ClaimVersions, EarlierClaimData, find_in_archive
+from orchestr8.master.past.objects import ObjectChange, find_change
+from orchestr8.master.past.versions import NamespaceVersion, label_of, read_revisions, read_version
 from orchestr8.master.sources.record import all_sources
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
 from orchestr8.master.storage.health.unprotected import exclusion_command

@@ -14,8 +14,8 @@ from orchestr8.manifests.user_fields import authored_part
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.history.bodies import creation_body, update_body
-from orchestr8.master.rewind.past import label_of
-from orchestr8.master.rewind.stopping import resumed
+from orchestr8.master.past.stopping import resumed
+from orchestr8.master.past.versions import label_of
 from orchestr8.store.command import Key
 
 

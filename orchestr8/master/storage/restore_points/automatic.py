@@ -16,8 +16,8 @@ from orchestr8.api.well_known import BEFORE_MIGRATION
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.rollback import notes
-from orchestr8.master.storage.rollback.claims import (
+from orchestr8.master.storage.restore_points import notes
+from orchestr8.master.storage.restore_points.claims import (
     RECONNECT_SECONDS,
     RETRY_SECONDS,
     Failures,

@@ -18,9 +18,9 @@ from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.history.access import Reader
 from orchestr8.master.history.entry import HistoryEntry
-from orchestr8.master.rewind.data import ClaimVersions, FoundSnapshot
-from orchestr8.master.rewind.past import NamespaceVersion, label_of, read_revisions
-from orchestr8.master.rewind.stopping import resumed
+from orchestr8.master.past.data import ClaimVersions, FoundSnapshot
+from orchestr8.master.past.stopping import resumed
+from orchestr8.master.past.versions import NamespaceVersion, label_of, read_revisions
 
 _CHANGES_MAX = 200
 

@@ -20,7 +20,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.history.access import Reader
 from orchestr8.master.history.ledger import Ledger
 from orchestr8.master.history.recorder import History
-from orchestr8.master.rewind.stopping import resumed
+from orchestr8.master.past.stopping import resumed
 from orchestr8.store.command import Key
 
 
