@@ -14,6 +14,7 @@ from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage import backup_policy
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.well_known import AUTO_GROW, SOURCE_MARK
+from orchestr8.applications.boundary import DATABASE, Scope
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.databases.upgrade import serving
 from orchestr8.applications.objects import Document, annotations_of
@@ -75,7 +76,9 @@ async def perform_database_restore(run: OperationRun) -> None:
         await restore.fill(RestoreParameters(request.source, at=request.at), run.progress)
         run.check_cancelled()
         await run.write(state=msgspec.structs.replace(state, is_filled=True))
-    async with holding_sites(run.deps, session.namespace, run.operation.obj.metadata.uid):
+    async with holding_sites(
+        run.deps, session.namespace, [Scope(DATABASE, session.name)], run.operation.obj.metadata.uid
+    ):
         await _switch(session, new)
     old = run.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.old.claim)
     if old is not None and old.metadata.uid == state.old_claim_uid:

@@ -27,6 +27,7 @@ from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import DISK_CLASS
 from orchestr8.api.well_known import SOURCE_MARK
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.boundary import DATABASE, Scope
 from orchestr8.applications.databases import upgrade as objects
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import REPLICATED_CLASS, Database, claim_name
@@ -327,7 +328,8 @@ class _Upgrade:
         return bool(self._state.old_claim_uid) and not self._session.has_created(obj)
 
     async def _holding_requests(self, work: Callable[[], Awaitable[None]]) -> None:
-        await run_holding_sites(self._run.deps, self._session.namespace, self._run.operation.obj.metadata.uid, work)
+        scopes, holder = [Scope(DATABASE, self._session.name)], self._run.operation.obj.metadata.uid
+        await run_holding_sites(self._run.deps, self._session.namespace, scopes, holder, work)
 
     async def _deployment(self) -> Document:
         return await self._session.client.request("GET", self._session.target("Deployment", self._session.name))

@@ -22,7 +22,7 @@ from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites, unfinished_pods
 from orchestr8.master.drain.dependencies import interrupted_services, ready_pods
 from orchestr8.master.drain.session import DrainSession
-from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.ingress.holds import holding_namespace
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.sites import site_services
@@ -103,7 +103,7 @@ async def _move_group(
         if dependents:
             moving = ", ".join(f"service/{name}" for name in sorted(names))
             session.run.print(NOTE, f"holding the requests for namespace {namespace} while {moving} moves")
-            await stack.enter_async_context(holding_sites(session.deps, namespace, session.run.operation.id))
+            await stack.enter_async_context(holding_namespace(session.deps, namespace, session.run.operation.id))
         for each in group:
             await each.evict(False)
         await session.deps.store.read_barrier()

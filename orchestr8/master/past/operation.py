@@ -37,6 +37,7 @@ from orchestr8.master.past.stopping import resumed, stopped
 from orchestr8.master.past.versions import read_revisions, read_version
 from orchestr8.master.sources.route import restore_source
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.restore_points import notes
@@ -281,13 +282,15 @@ async def perform_rewind(run: OperationRun) -> None:
     rewind = _Rewind(run)
     if not run.is_committed:
         await rewind.check_and_commit()
-    await run_holding_sites(run.deps, run.operation.namespace, run.operation.obj.metadata.uid, rewind.perform)
+    scopes = boundaries_in(run.deps.store.view(), run.operation.namespace).scopes
+    await run_holding_sites(run.deps, run.operation.namespace, scopes, run.operation.obj.metadata.uid, rewind.perform)
 
 
 async def undo_rewind(run: OperationRun) -> str:
     operation = run.operation
     try:
-        await run_holding_sites(run.deps, operation.namespace, operation.obj.metadata.uid, _Rewind(run).undo)
+        scopes = boundaries_in(run.deps.store.view(), operation.namespace).scopes
+        await run_holding_sites(run.deps, operation.namespace, scopes, operation.obj.metadata.uid, _Rewind(run).undo)
     except Orchestr8Error as error:
         if is_transient(error) or not run.state(_State).point:
             raise

@@ -21,7 +21,7 @@ from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.errors import Conflict
 from orchestr8.master.drain.holds import PodMove, move_pods, plan_holds
 from orchestr8.master.drain.session import DrainState
-from orchestr8.master.ingress.holds import holding_sites
+from orchestr8.master.ingress.holds import holding_namespace
 from orchestr8.master.operations.requested import OperationFailed
 from tests.support.controllers.cluster import World, pod, replica_set, template
 
@@ -151,14 +151,14 @@ async def test_new_leader_continues_the_hold(nursery, autojump_clock):
 async def test_failure_releases_the_hold(autojump_clock):
     drain = Drain()
     with pytest.raises(Conflict):
-        async with holding_sites(drain.deps, "default", "upgrade"):
+        async with holding_namespace(drain.deps, "default", "upgrade"):
             raise Conflict("failed")
     assert drain.log == ["hold", "release"]
 
 
 async def test_hold_ends_while_a_long_step_continues(autojump_clock):
     drain = Drain()
-    async with holding_sites(drain.deps, "default", "upgrade"):
+    async with holding_namespace(drain.deps, "default", "upgrade"):
         await trio.sleep(HOLD_SECONDS_MAX + 1)
         assert drain.log == ["hold", "release"]
 
