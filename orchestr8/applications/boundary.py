@@ -54,6 +54,11 @@ class Scope(NamedTuple):
     def __str__(self) -> str:
         return f"{self.kind}/{self.name}"
 
+    @property
+    def is_plain(self) -> bool:
+        """Return whether this is a workload outside any application or database."""
+        return any(self.kind == each.lower() for each in WORKLOAD_KINDS)
+
 
 class Outline(NamedTuple):
     """The facts about an object that decide where it belongs.
@@ -122,6 +127,10 @@ class Boundaries:
     @property
     def scopes(self) -> list[Scope]:
         return sorted(self._members)
+
+    def after_writing(self, documents: Iterable[Document]) -> Boundaries:
+        """Return the boundaries as they will be once these objects are stored."""
+        return Boundaries([*self._outlines.values(), *map(outline_of, documents)])
 
     def of(self, scope: Scope) -> Boundary:
         """Return the boundary, which is empty if the scope has no objects."""

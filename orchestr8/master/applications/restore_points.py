@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import BACKUP, NOTE, REHEARSAL_IMPOSSIBLE, SUCCEEDED, WORK_FAILED
+from orchestr8.api.operation import BACKUP, CLAIM, NOTE, REHEARSAL_IMPOSSIBLE, SUCCEEDED, WORK_FAILED
 from orchestr8.api.storage.backup_policy import ENABLED, is_opted_out
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume, is_locally_provisioned
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.boundary import application_of
-from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.boundary import Ref, outline_of
 from orchestr8.applications.plan import ReleasePlan
 from orchestr8.applications.restore_point import PlannedRestorePoint, written_claims
-from orchestr8.applications.variables import variable_references
 from orchestr8.master.applications.pods import find_workload
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.clones.record import find_copy
@@ -21,6 +19,7 @@ from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.storage.restore_points.automatic import report_failures, take_restore_point
 from orchestr8.master.storage.restore_points.claims import describe_failures, snapshot_claims
 from orchestr8.master.volume_rules.backup_target import read_target
@@ -34,7 +33,7 @@ async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
     view, namespace = session.view, session.namespace
     names = [
         name
-        for name in sorted(_own_claims(session, plan).intersection(snapshot_claims(view, namespace)[1]))
+        for name in sorted(snapshot_claims(view, namespace, _written_claims(session, plan))[1])
         if (claim := _with_data(session, name)) and not is_opted_out(claim.metadata.annotations)
     ]
     if not names or find_copy(view, namespace):
@@ -62,18 +61,16 @@ async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
 
 
 async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: PlannedRestorePoint) -> bool:
-    """Return whether the namespace has volumes with snapshots. Raises OperationFailed.
-
-    A migration may reach any server in the namespace, so only another application's claim may lack its snapshot.
-    """
+    """Return whether the application has volumes with snapshots. Raises OperationFailed."""
     running = find_workload(session.view, session.namespace, point.workload)
     if not isinstance(running, Deployment | DaemonSet):
         return False
     session.run.progress.step("taking a snapshot")
-    if (failures := await take_restore_point(session.deps, running, point.new_image)) is None:
+    failures = await take_restore_point(session.deps, running, point.new_image, more_claims=_own_claims(session, plan))
+    if failures is None:
         return False
-    foreign = _claims_of_neighbours(session) - _own_claims(session, plan)
-    if own := {name: why for name, why in failures.items() if name not in foreign and _with_data(session, name)}:
+    written = _written_claims(session, plan)
+    if own := {name: why for name, why in failures.items() if name in written and _with_data(session, name)}:
         raise _not_migrated(
             session,
             describe_failures(own),
@@ -85,21 +82,24 @@ async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: Plan
 
 
 def _own_claims(session: ReleaseSession, plan: ReleasePlan) -> set[str]:
-    """Return the claims to which the application and its databases write, before or after the release."""
+    """Return the claims of the application and its databases, before or after the release."""
+    before = boundaries_in(session.view, session.namespace)
+    return {
+        claim
+        for boundaries in (before, before.after_writing(plan.objects))
+        for scope in {boundaries.owner_of(Ref(*each.key)) for each in plan.workloads}
+        if scope is not None
+        for claim in boundaries.of(scope).claims
+    }
+
+
+def _written_claims(session: ReleaseSession, plan: ReleasePlan) -> set[str]:
+    """Return the claims that a migration can change, which are all except those that are only mounted read-only."""
     members = ApplicationMembers(session.view, session.namespace, session.name)
     workloads = [*map(codec.to_builtins, members.workloads), *(each.objects[-1] for each in plan.workloads)]
-    names = {name for each in workloads for _, name, _ in variable_references(each["spec"]["template"])}
-    found = (session.view.get(Deployment, session.namespace, name) for name in names)
-    databases = [codec.to_builtins(each) for each in found if each and DATABASE_LABEL in each.metadata.labels]
-    return {name for each in (*workloads, *databases) for name in written_claims(each)}
-
-
-def _claims_of_neighbours(session: ReleaseSession) -> set[str]:
-    view, namespace = session.view, session.namespace
-    workloads: list[Deployment | DaemonSet] = [*view.list(Deployment, namespace), *view.list(DaemonSet, namespace)]
-    labels = (each.metadata.labels for each in workloads if DATABASE_LABEL not in each.metadata.labels)
-    others = {name for each in labels if (name := application_of(each)) and name != session.name}
-    return {claim.metadata.name for name in others for claim in ApplicationMembers(view, namespace, name).claims}
+    mounted = {ref.name for each in workloads for ref in outline_of(each).uses if ref.kind == CLAIM}
+    read_only = mounted.difference(*map(written_claims, workloads))
+    return _own_claims(session, plan) - read_only
 
 
 def _with_data(session: ReleaseSession, name: str) -> PersistentVolumeClaim | None:

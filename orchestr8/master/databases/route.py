@@ -41,7 +41,7 @@ from orchestr8.master.storage.restore_points.claims import (
     list_snapshots,
     snapshot_claims,
 )
-from orchestr8.master.storage.restore_points.notes import build_note, fingerprint
+from orchestr8.master.storage.restore_points.notes import build_note
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 
@@ -107,13 +107,12 @@ def _find_database(deps: ApiDeps, namespace: str, name: str) -> tuple[Deployment
 async def _take_restore_point(deps: ApiDeps, deployment: Deployment, database: objects.Database) -> str:
     """Snapshot only the database's claim, so that undoing an import keeps the namespace's other data."""
     view = deps.store.view()
-    claims, _ = snapshot_claims(view, deployment.metadata.namespace)
-    if not (own := [each for each in claims if each.claim.metadata.name == database.claim]):
+    own, _ = snapshot_claims(view, deployment.metadata.namespace, [database.claim])
+    if not own:
         return ""
     with extend_deadline(2 * _SNAPSHOT_SECONDS):
         held, _ = await list_snapshots(deps, own, _SNAPSHOT_SECONDS)
-        # Without the other workloads' images, no deploy shares this point, whose rollback would undo the import.
-        note = build_note(view, deployment, deps.clock.now(), held.values()) | {"images": fingerprint(deployment)}
+        note = build_note(view, deployment, deps.clock.now(), held.values())
         point, failures = await create_snapshots(deps, own, note, _SNAPSHOT_SECONDS)
     if failures:
         raise BadRequest(f"cannot take a restore point: {describe_failures(failures)}")

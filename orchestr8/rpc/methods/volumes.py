@@ -21,6 +21,7 @@ from orchestr8.rpc.service import MASTERS
 USAGE_PAGE_NAMES = 1_000
 
 PERIODIC_PREFIX = "periodic-"  # of the snapshots that a node takes by itself while a volume changes
+SCOPE = "scope"  # key in the note of a restore point: whose point it is, such as app/shop
 
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -1,4 +1,4 @@
-"""Snapshots the volumes of a namespace before the images of one of its workloads change.
+"""Takes a restore point of an application before the images of one of its workloads change.
 
 The API server calls this after admission and before it stores the change. No controller can see the new image until
 the snapshots exist, whichever client sent it. A client that first migrates the data asks for the snapshots earlier,
@@ -11,16 +11,19 @@ from collections.abc import Collection, Sequence
 
 import trio
 
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.api.well_known import BEFORE_MIGRATION
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.restore_points import notes
 from orchestr8.master.storage.restore_points.claims import (
     RECONNECT_SECONDS,
     RETRY_SECONDS,
     Failures,
+    claims_of_point,
     create_snapshots,
     describe_failures,
     list_snapshots,
@@ -46,7 +49,9 @@ async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) ->
         return None
     before, after = notes.images_of(old.spec.template.spec), notes.images_of(new.spec.template.spec)
     if before != after:
-        failures = await take_restore_point(deps, old, added=set(after) - set(before))
+        planned = boundaries_in(deps.store.view(), old.metadata.namespace).after_writing([codec.to_builtins(new)])
+        needed = planned.of(notes.scope_of(planned, new)).claims
+        failures = await take_restore_point(deps, old, added=set(after) - set(before), more_claims=needed)
     else:
         request = new.metadata.annotations.get(BEFORE_MIGRATION)
         if not request or request == old.metadata.annotations.get(BEFORE_MIGRATION):
@@ -63,13 +68,17 @@ async def take_restore_point(
     *,
     upcoming: Sequence[str] = (),
     added: Collection[str] = (),
+    more_claims: Collection[str] = (),
 ) -> Failures | None:
-    """Snapshot the volumes of the workload's namespace. Return the failures, or None if no volume has snapshots.
+    """Snapshot the volumes of the workload's scope. Return the failures, or None if no volume has snapshots.
 
     ``migrating_image`` is the new image whose release command runs next. The point also serves later changes to the
-    ``upcoming`` images. ``added`` are the images that the workload gets now.
+    ``upcoming`` images. ``added`` are the images that the workload gets now, and ``more_claims`` are the claims that
+    its scope will use after the change.
     """
-    claims, _ = snapshot_claims(deps.store.view(), old.metadata.namespace)
+    view, namespace = deps.store.view(), old.metadata.namespace
+    scope = notes.scope_of(boundaries_in(view, namespace), old)
+    claims, _ = snapshot_claims(view, namespace, {*claims_of_point(view, namespace, scope), *more_claims})
     if not claims:
         return None
     # During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback.
@@ -78,10 +87,10 @@ async def take_restore_point(
     with extend_deadline(RECONNECT_SECONDS + _LIST_SECONDS + _CREATE_SECONDS):
         existing, unreachable = await _list_once_connected(deps, available)
         failures |= unreachable
-        held = list(existing.values())
+        held = [notes.without_neighbours(each, scope) for each in existing.values()]
         if migrating_image or not (notes.can_share(held, old, deps.clock.now()) or _was_taken_for(held, old, added)):
             reachable = [each for each in claims if each.claim.metadata.name in existing]
-            note = notes.build_note(deps.store.view(), old, deps.clock.now(), held)
+            note = notes.build_note(deps.store.view(), old, deps.clock.now(), existing.values())
             note |= {notes.MIGRATING_IMAGE: migrating_image[: notes.IMAGE_CHARS]} if migrating_image else {}
             note |= {_UPCOMING: " ".join(upcoming)[:_UPCOMING_CHARS]} if upcoming else {}
             failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]

@@ -1,18 +1,21 @@
-"""Finds the claims of a namespace that support snapshots, and sends requests to their nodes."""
+"""Finds the claims that a restore point covers, and sends requests to their nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 
 import trio
 
+from orchestr8.api.operation import CLAIM
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.applications.boundary import DATABASE, Ref, Scope
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.events import record_events
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access.streams import call_node
@@ -28,13 +31,38 @@ _EVENT_SECONDS = 2.0
 RECONNECT_SECONDS, RETRY_SECONDS = 3.0, 0.25  # for a node whose master has just died
 
 
-def snapshot_claims(view: View, namespace: str) -> tuple[list[BoundClaim], Failures]:
-    """Return the claims that support snapshots, and the reason for each other claim that has a volume."""
+def claims_of_point(view: View, namespace: str, scope: Scope) -> list[str]:
+    """Return the names of the existing claims that a restore point of the scope covers.
+
+    They are its members' claims, and its own claims that nobody mounts. A plain workload may reach its database by a
+    host name alone, so its point also covers the other plain workloads, and every claim that no application needs.
+    """
+    boundaries = boundaries_in(view, namespace)
+
+    def is_covered(claim: Ref) -> bool:
+        owner, users = boundaries.owner_of(claim), boundaries.users_of(claim)
+        if scope in users:
+            return True
+        if not users:
+            return owner == scope or (scope.is_plain and (owner is None or owner.is_plain))
+        return scope.is_plain and (any(each.is_plain for each in users) or all(each.kind == DATABASE for each in users))
+
+    names = (each.metadata.name for each in view.list(PersistentVolumeClaim, namespace))
+    return sorted(name for name in names if is_covered(Ref(CLAIM, name)))
+
+
+def snapshot_claims(
+    view: View, namespace: str, names: Collection[str] | None = None
+) -> tuple[list[BoundClaim], Failures]:
+    """Return the claims that support snapshots, and the reason for each other claim that has a volume.
+
+    ``names`` selects some of the namespace's claims.
+    """
     supported, others = [], {}
     for claim in view.list(PersistentVolumeClaim, namespace):
         name = claim.metadata.name
         volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
-        if volume is None:
+        if volume is None or (names is not None and name not in names):
             continue
         if layout_of(volume).fs_type != BTRFS:
             others[name] = "only btrfs volumes of class disk have snapshots"
@@ -101,10 +129,10 @@ async def list_snapshots(
 
 
 async def create_snapshots(
-    deps: FeatureDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float
+    deps: FeatureDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float, *, point_id: str = ""
 ) -> tuple[str, Failures]:
     """Take an automatic snapshot of each claim, and return their common ID and the failures."""
-    snapshot = f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
+    snapshot = point_id or f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
 
     def request(volume: str) -> SnapshotRequest:
         return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)

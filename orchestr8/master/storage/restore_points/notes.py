@@ -1,14 +1,16 @@
 """The notes on automatic snapshots, and the choice of a snapshot by its note. Pure.
 
-The snapshots of a namespace's volumes that are taken together have the same ID and note. The note holds a fingerprint
-of the images of each workload, so one snapshot can serve every workload of an ``apply``. Revision numbers cannot do
-that job, because a revision is renumbered when it is used again.
+The snapshots of one restore point have the same ID and note. The note holds a fingerprint of the images of each
+workload of its scope, so one point can serve every workload of an ``apply``. Revision numbers alone cannot do that job,
+because a revision is renumbered when it is used again. Notes up to 0.3.0 lack ``scope`` and ``revisions``, and their
+``images`` cover the whole namespace.
 """
 
 from __future__ import annotations
 
 import datetime as dt
 import hashlib
+import itertools
 from collections.abc import Iterable, Sequence
 
 from orchestr8.api.encoding import codec
@@ -17,7 +19,9 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Revision, check_claims, revisions_among
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.rpc.methods.volumes import SnapshotInfo
+from orchestr8.applications.boundary import DATABASE, Boundaries, Ref, Scope
+from orchestr8.master.state.boundaries import boundaries_in
+from orchestr8.rpc.methods.volumes import SCOPE, SnapshotInfo
 from orchestr8.store.view import View
 from orchestr8.util.clock import order_after
 
@@ -31,6 +35,7 @@ SHARING_WINDOW = dt.timedelta(seconds=60)
 _MAX_WORKLOADS = 100  # a workload that is not in a note gets its own snapshot
 _FINGERPRINT_BYTES = 6
 IMAGE_CHARS = 1_000
+_REVISIONS_CHARS = 3_000
 MIGRATING_IMAGE = "migrating"  # key of the new image whose release command ran after the snapshot
 
 
@@ -40,6 +45,11 @@ def name_of(workload: Workload) -> str:
 
 def workloads_in(view: View, namespace: str) -> list[Workload]:
     return [*view.list(Deployment, namespace), *view.list(StatefulSet, namespace), *view.list(DaemonSet, namespace)]
+
+
+def scope_of(boundaries: Boundaries, workload: Workload) -> Scope:
+    kind, name = workload.kind, workload.metadata.name
+    return boundaries.owner_of(Ref(kind, name)) or Scope(kind.lower(), name)
 
 
 def check_claims_exist(view: View, workload: Workload, revision: Revision) -> None:
@@ -82,21 +92,46 @@ def build_note(
 ) -> dict[str, str]:
     """Return the note for a snapshot that is taken before the images of ``workload`` change."""
     order = order_after(now, (order_of(each) for snapshots in held for each in with_notes(snapshots)))
+    boundaries = boundaries_in(view, workload.metadata.namespace)
+    scope = scope_of(boundaries, workload)
     others = [each for each in workloads_in(view, workload.metadata.namespace) if name_of(each) != name_of(workload)]
+    own = [workload, *(each for each in others if _share_points(scope_of(boundaries, each), scope))][:_MAX_WORKLOADS]
+    used = {
+        Scope(DATABASE, name)
+        for each in {scope_of(boundaries, each) for each in own}
+        for name in boundaries.of(each).databases
+    }
+    databases = [each for each in others if scope_of(boundaries, each) in used]
     return {
+        SCOPE: str(scope),
+        "revisions": _list_revisions(view, [workload, *databases, *own[1:]]),
         "workload": name_of(workload),
         "revision": str(current_revision(view, workload)),
         "time": now.isoformat(),  # the nodes' clocks may differ, so their times cannot order snapshots
         **({"order": order.isoformat()} if order else {}),
-        "images": " ".join(fingerprint(each) for each in [workload, *others][:_MAX_WORKLOADS]),
+        "images": " ".join(fingerprint(each) for each in own),
         "running": " ".join(images_of(workload.spec.template.spec))[:IMAGE_CHARS],  # outlives the revision
     }
+
+
+def without_neighbours(snapshots: Iterable[SnapshotInfo], scope: Scope) -> list[SnapshotInfo]:
+    """Leave out the points that other applications took of a shared volume before their releases.
+
+    The points of a rollback and of a database remain, because the data was replaced after them.
+    """
+
+    def is_neighbours(each: SnapshotInfo) -> bool:
+        other = recorded_scope(each)
+        return not (other is None or other.kind == DATABASE or _share_points(other, scope) or "restores" in each.note)
+
+    return [each for each in snapshots if not is_neighbours(each)]
 
 
 def can_share(snapshots: Sequence[Sequence[SnapshotInfo]], workload: Workload, now: dt.datetime) -> bool:
     """Return whether every volume was just snapshotted for another workload, while this one had its current images.
 
     A second snapshot could contain the other workload's migration, and enough of them would push out the first one.
+    Another application's point never qualifies, because its note lacks this workload.
     """
     newest = [max(with_notes(each), key=order_of, default=None) for each in snapshots]
     first = newest[0] if newest else None
@@ -133,7 +168,7 @@ def changed_since(snapshot: SnapshotInfo, workloads: Iterable[Workload]) -> list
 
 
 def fingerprints_in(snapshot: SnapshotInfo) -> list[str]:
-    """Return the fingerprints of the namespace's workloads. The first is of the workload that caused the snapshot."""
+    """Return the fingerprints of the scope's workloads. The first is of the workload that caused the snapshot."""
     return snapshot.note["images"].split()
 
 
@@ -141,6 +176,11 @@ def recorded_fingerprint(snapshot: SnapshotInfo, workload: Workload) -> str:
     """Return the workload's fingerprint at the time of the snapshot, or "" if it did not exist yet."""
     prefix = f"{_digest(workload.metadata.uid)}:"
     return next((each for each in fingerprints_in(snapshot) if each.startswith(prefix)), "")
+
+
+def recorded_scope(snapshot: SnapshotInfo) -> Scope | None:
+    kind, _, name = snapshot.note.get(SCOPE, "").partition("/")
+    return Scope(kind, name) if name else None
 
 
 def taken_at(snapshot: SnapshotInfo) -> dt.datetime:
@@ -154,6 +194,17 @@ def order_of(snapshot: SnapshotInfo) -> dt.datetime:
 
 def with_notes(snapshots: Iterable[SnapshotInfo]) -> list[SnapshotInfo]:
     return [each for each in snapshots if all(map(each.note.get, ("workload", "time", "images")))]
+
+
+def _share_points(one: Scope, other: Scope) -> bool:
+    return one == other or (one.is_plain and other.is_plain)
+
+
+def _list_revisions(view: View, workloads: Sequence[Workload]) -> str:
+    """Return as many whole entries as fit, such as ``deployment/web=3 deployment/db=1``."""
+    entries = [f"{name_of(each)}={current_revision(view, each)}" for each in workloads[:_MAX_WORKLOADS]]
+    ends = itertools.accumulate(len(each) + 1 for each in entries)
+    return " ".join(each for each, end in zip(entries, ends, strict=True) if end <= _REVISIONS_CHARS)
 
 
 def _digest(text: str) -> str:

@@ -382,7 +382,7 @@ def test_a_rollback_warns_of_values_that_a_release_has_overwritten(digest: str, 
 
 
 async def test_a_restore_point_is_requested_before_a_changed_job_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def take_restore_point(deps: object, workload: Deployment, new_image: str) -> None:
+    async def take_restore_point(deps: object, workload: Deployment, new_image: str, **_: object) -> None:
         points.append((workload.metadata.name, new_image, shop.versions()))
 
     points: list[tuple] = []

@@ -229,17 +229,6 @@ async def test_rollback_of_the_current_revision_keeps_its_point_when_it_is_retri
     assert (refusals, len(node.snapshots["a"]), node.data["a"]) == ([], 4, "old")
 
 
-async def test_only_a_stored_image_change_takes_snapshots(live, node, autojump_clock):
-    await live.create(deployment("app", "app:1"))
-    assert (await set_image(live, "deployments/app", "app:2", "?dryRun=All")).status == 200
-    assert (await set_image(live, "deployments/app", "")).status == 422
-    await live.request("PATCH", f"{APPS}/deployments/app", {"spec": {"replicas": 1}}, content_type=MERGE)
-    await live.create(deployment("app", "app:1"), namespace="other")
-    patch = {"spec": deployment("app", "app:2")["spec"]}
-    await live.request("PATCH", "/apis/apps/v1/namespaces/other/deployments/app", patch, content_type=MERGE)
-    assert node.calls == []
-
-
 async def test_workloads_of_one_apply_share_the_snapshot_from_before_the_first_migration(live, node, autojump_clock):
     await live.create(deployment("jobs", "jobs:1"))
     await migrate(live, node)
@@ -260,13 +249,6 @@ async def test_silent_node_delays_the_change_and_causes_a_warning_and_an_event(l
     assert "SnapshotFailed" in {each.reason for each in live.store.view().list(Event)}
     await live.rest(30)
     assert "b" in (await live.request("GET", f"{ROLLBACK}/deployments/app"))["skipped"]
-
-
-async def test_snapshot_is_requested_again_after_a_lost_connection(live, node, autojump_clock):
-    await live.create(deployment("app", "app:1"))
-    node.faults["snapshot.create", "b"] = Unavailable("n1 has closed the connection")
-    assert (await set_image(live, "deployments/app", "app:2")).warnings == []
-    assert len(node.snapshots["b"]) == 1 and node.snapshots["a"].keys() == node.snapshots["b"].keys()
 
 
 @pytest.mark.parametrize("method", ["snapshot.create", "snapshot.roll_back"])

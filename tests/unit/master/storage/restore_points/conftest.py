@@ -1,0 +1,3 @@
+from tests.support.whatif.fixtures import live
+
+__all__ = ["live"]
