@@ -84,7 +84,7 @@ AREAS = {
         "network ufw firewalld",
     ),
     "proxy": Area(
-        "master/ingress master/controllers/network/request_holds.py",
+        "master/ingress master/controllers/network/request_holds.py master/state/site_dependencies.py",
         "integration/master/ingress simulation/combinations cluster/ingress cluster/test_traffic.py",
         "main_job",
     ),

@@ -10,7 +10,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
-from orchestr8.api.network.request_holds import BACKLOG_SECONDS, held_namespaces, held_services
+from orchestr8.api.network.request_holds import BACKLOG_SECONDS, held_services, waiting_since
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.operation import TIMED_OUT
 from orchestr8.api.pods.pod import Pod
@@ -106,7 +106,7 @@ async def wait_for_held_requests(session: ReleaseSession, service: str) -> None:
     with trio.move_on_after(_RESTART_SECONDS):
         while True:
             slices = session.view.list(EndpointSlice, session.namespace)
-            if (session.namespace, service) not in held_services(slices) and not held_namespaces(slices):
+            if (session.namespace, service) not in held_services(slices) and not waiting_since(slices, service):
                 break
             has_waited = True
             await session.pause("waiting for a pod that is restarting")

@@ -7,7 +7,8 @@ import math
 
 import trio
 
-from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX
+from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, dependent_holds
+from orchestr8.api.network.service import EndpointSlice
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.rpc.methods import StreamOpener
@@ -24,6 +25,16 @@ async def send_hold(sessions: StreamOpener, view: View, params: HoldParams) -> N
     async with trio.open_nursery() as nursery:
         for node in sorted(proxy_nodes(view)):
             nursery.start_soon(_call, sessions, node, params)
+
+
+async def wait_for_marked(sessions: StreamOpener, view: View, namespace: str, services: tuple[str, ...]) -> None:
+    """Wait until the ``services`` are quiet, or without any, those that are waiting for a marked Service."""
+    if not services:
+        if not (holds := dependent_holds(view.list(EndpointSlice, namespace)).values()):
+            return
+        if all(each.services for each in holds):
+            services = tuple(sorted({name for each in holds for name in each.services}))
+    await wait_until_quiet(sessions, view, HoldParams(namespace=namespace, services=services))
 
 
 async def wait_until_quiet(sessions: StreamOpener, view: View, params: HoldParams) -> None:

@@ -39,7 +39,6 @@ from orchestr8.release.manifest import check_supported
 from orchestr8.rpc.methods import ReplyStream, RpcCall
 from orchestr8.rpc.methods import csi as csi_rpc
 from orchestr8.rpc.methods import nodes as node_rpc
-from orchestr8.rpc.methods.workers import HoldParams
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete
 from orchestr8.store.view import View
@@ -247,8 +246,7 @@ class NodeService:
 
     async def _await_hold(self, peer: RpcPeer, request: node_rpc.AwaitHoldParams) -> None:
         self._check_registered(node_name(peer))
-        question = HoldParams(namespace=request.namespace, services=request.services)
-        await request_holds.wait_until_quiet(self.workers, self._store.view(), question)
+        await request_holds.wait_for_marked(self.workers, self._store.view(), request.namespace, request.services)
 
     async def _await_rules(self, peer: RpcPeer, request: node_rpc.AwaitRulesParams) -> None:
         self._check_registered(node_name(peer))

@@ -60,7 +60,7 @@ def _callers(view: View, namespace: str, scope: Scope, services: Collection[Serv
         return set()
     boundaries = boundaries_in(view, namespace)
     users = {user for ref in boundaries.of(scope).own if ref.kind == "Secret" for user in boundaries.users_of(ref)}
-    return {each.metadata.name for user in users for each in _services_of(view, namespace, user)}
+    return services_depending_on(view, namespace, (each for each in users if each.kind != DATABASE))
 
 
 def _services_of(view: View, namespace: str, scope: Scope) -> list[Service]:

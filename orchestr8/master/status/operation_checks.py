@@ -38,6 +38,7 @@ from orchestr8.master.ingress.site_probe import probe_site
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
 from orchestr8.master.state.object_state import is_active
+from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.outages import is_working
@@ -261,9 +262,11 @@ def _affected_pods(view: View, operation: Operation) -> list[Pod]:
 
 
 def _dependent_hosts(view: View, namespace: str, pods: Sequence[Pod]) -> list[str]:
-    """Return the sites that the pods serve. As for holds, all sites may depend on a Service that serves none."""
-    services = {each.metadata.name for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels)}
-    return list(_ingresses_by_host(view, namespace, None if services - site_services(view, namespace) else services))
+    """Return the sites that the pods serve, and those that depend on their other Services."""
+    services = [each for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels)]
+    names, sites = {each.metadata.name for each in services}, site_services(view, namespace)
+    callers = (services_calling(view, each) for each in services if each.metadata.name not in sites)
+    return list(_ingresses_by_host(view, namespace, names.union(*callers)))
 
 
 def _ingresses_by_host(view: View, namespace: str, services: set[str] | None = None) -> dict[str, str]:

@@ -188,7 +188,7 @@ class MirrorPodsResult(msgspec.Struct, frozen=True):
 
 
 class AwaitHoldParams(msgspec.Struct, frozen=True):
-    """Without ``services``, the wait is for all Services of the namespace."""
+    """Without ``services``, the wait is for all Services of the namespace that are waiting for another one."""
 
     namespace: str
     services: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_ARRAY_ITEMS)]

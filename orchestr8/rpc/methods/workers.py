@@ -113,7 +113,7 @@ class PingAnswer(msgspec.Struct, frozen=True):
 class HoldParams(msgspec.Struct, frozen=True, kw_only=True):
     """A question about these ``services``, or about all of the namespace.
 
-    With a ``holder``, the node first holds the namespace's requests for ``seconds``; 0 ends that holder's lease.
+    With a ``holder``, the node first holds their requests for ``seconds``; 0 ends that holder's lease.
     """
 
     namespace: str

@@ -10,6 +10,8 @@ import pytest
 
 from orchestr8.api.cluster.ingress_settings import READY_PATH
 from orchestr8.api.network.request_holds import HELD_SINCE
+from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
@@ -64,6 +66,43 @@ def test_no_request_fails_during_restarts_and_drains(ingress_on: Cluster, kubect
         holds=lambda text: '"ready": true' not in text,
     )
     assert HELD_SINCE not in slices
+
+
+def test_only_the_users_of_a_database_wait_for_it(ingress_on: Cluster, kubectl: Program) -> None:
+    """The test decides when the database is ready, so the neighbour provably answers while the site is held."""
+    database, site, neighbour = workload("db", DATABASE), workload("site", SITE), workload("blog", DATABASE)
+    database["metadata"]["labels"] = {DATABASE_LABEL: "db"}
+    probe = {"exec": {"command": ["test", "-e", "/tmp/ready"]}, "periodSeconds": 1}
+    database["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] = probe
+    site["spec"]["template"]["spec"]["containers"][0]["envFrom"] = [{"secretRef": {"name": "db"}}]
+    for each in (site, neighbour):
+        each["metadata"]["labels"] = {APPLICATION_LABEL: each["metadata"]["name"]}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "labels": {DATABASE_LABEL: "db"}}}
+    sites = ingress("sites", ("user.lab", "/", "site"), ("neighbour.lab", "/", "blog"))
+    apply(kubectl, secret, *(service(name, _PORT) for name in ("db", "site", "blog")), sites)
+    apply(kubectl, database, site, neighbour)
+
+    def wait_for_database_pod(other_than: str = "") -> str:
+        command = ("get", "pods", "--selector=app=db", "--field-selector=status.phase=Running", "--output=name")
+        return until(
+            "the database runs", lambda: kubectl.out(*command).strip(), holds=lambda name: name not in ("", other_than)
+        )
+
+    kubectl("exec", first := wait_for_database_pod(), "--", "touch", "/tmp/ready")
+    addresses = [worker.ip for worker in ingress_on.workers]
+    for address in addresses:
+        for host in ("user.lab", "neighbour.lab"):
+            wait_until_stored(address, host)
+    with Visitors(addresses, "user.lab") as users, Visitors(addresses, "neighbour.lab") as neighbours:
+        users.wait_for_all_so_far()
+        kubectl("rollout", "restart", "deployment/db")
+        second, sent = wait_for_database_pod(other_than=first), len(users.answers)
+        until("each proxy has new requests", lambda: len(users.answers), holds=lambda count: count > sent + 4)
+        neighbours.wait_for_all_so_far()
+        assert not any(each.done() for each in users.answers[sent:])
+        kubectl("exec", second, "--", "touch", "/tmp/ready")
+        users.wait_for_all_so_far()
+    assert {each.result() for each in (*users.answers, *neighbours.answers)} == {(200, b"stored\n")}
 
 
 def test_requests_are_held_once_the_node_of_a_site_and_a_database_has_lost_power(

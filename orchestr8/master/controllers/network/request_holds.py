@@ -4,8 +4,7 @@ A hold begins only at the moment when the Service loses that pod to a deletion o
 is ready, when none is expected any more, or after a time limit, and cannot begin again before a pod has been ready. An
 application that crashes, is scaled to zero or has never worked is therefore not held.
 
-The cluster does not know which pod calls which, so the sites of a namespace are assumed to depend on its other
-Services, and are held with them. Sites do not hold each other, because unrelated sites often share a namespace.
+The sites that depend on the Service are held with it (state/site_dependencies.py).
 """
 
 from __future__ import annotations
@@ -18,13 +17,14 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import controller_of
 from orchestr8.api.network.request_holds import (
+    DEPENDENTS,
     HELD_SINCE,
     HOLD_MARKS,
     HOLD_SECONDS_MAX,
     HOLDS_SITES,
     SITES_HELD,
     UNSCHEDULED_SECONDS_MAX,
-    held_namespaces,
+    waiting_since,
 )
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
@@ -34,12 +34,14 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.state.proxy_pods import proxy_nodes
+from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
 from orchestr8.master.volume_rules.pod_volumes import is_pinned, volumes_of_pod
 from orchestr8.store.view import View
 
 RECHECK = dt.timedelta(seconds=1)  # a hold also depends on objects that the controller does not watch
 _NO_DEADLINE = "true"
+_DEPENDENTS_MAX = 500  # if there are more, the mark covers the whole namespace
 _FAILURES = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 
 
@@ -54,8 +56,9 @@ def hold_marks(
     if abs(_seconds_since(since, now)) >= HOLD_SECONDS_MAX or not expects_pod(view, service):
         return {}
     before = stored.get(SITES_HELD) if HELD_SINCE in stored else _NO_DEADLINE
-    if before and (mark := _sites_mark(view, service, before, now)):
-        return {HELD_SINCE: since, SITES_HELD: mark}
+    if before and (dependents := _find_dependents(view, service)) and (mark := _sites_mark(view, service, before, now)):
+        listed = {DEPENDENTS: ",".join(sorted(dependents))} if len(dependents) <= _DEPENDENTS_MAX else {}
+        return {HELD_SINCE: since, SITES_HELD: mark, **listed}
     return {} if service.spec.is_headless else {HELD_SINCE: since}
 
 
@@ -67,15 +70,12 @@ def _hold_start(view: View, service: Service, slices: Sequence[EndpointSlice], n
     if any(_was_taken_away(view, service, each) for each in were_ready):
         return now.isoformat(timespec="milliseconds")
     # A readiness probe may fail while the database is away. With the same start, failing pods cannot renew the hold.
-    namespace = service.metadata.namespace
-    return held_namespaces(view.list(EndpointSlice, namespace)).get(namespace, "")
+    return waiting_since(view.list(EndpointSlice, service.metadata.namespace), service.metadata.name)
 
 
 def _sites_mark(view: View, service: Service, before: str, now: dt.datetime) -> str:
-    """Return the value of SITES_HELD, or "" if the sites do not depend on the Service or would wait in vain."""
+    """Return the value of SITES_HELD, or "" if the sites would wait in vain."""
     pods = unfinished_pods(view, service)
-    if not _is_dependency(view, service, pods):
-        return ""
     if any(_has_locked_volume(view, pod) for pod in pods):  # where the pod fits is known only after the operation
         return _NO_DEADLINE
     if any(_is_stranded(view, pod) for pod in pods):
@@ -91,12 +91,18 @@ def may_hold_sites(service: Service) -> bool:
     return service.metadata.annotations.get(HOLDS_SITES) != "false"
 
 
-def _is_dependency(view: View, service: Service, pods: Iterable[Pod]) -> bool:
-    """A second Service for the pods of a site, such as one for its metrics, is not a dependency."""
-    namespace = service.metadata.namespace
+def _find_dependents(view: View, service: Service) -> set[str]:
+    """Return the Services that depend on this one, if a site is among them.
+
+    A second Service for the pods of a site, such as one for its metrics, is not a dependency.
+    """
+    namespace, pods = service.metadata.namespace, unfinished_pods(view, service)
     sites = site_services(view, namespace)
     related = [service, *(each for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels))]
-    return bool(sites) and may_hold_sites(service) and sites.isdisjoint(each.metadata.name for each in related)
+    if not may_hold_sites(service) or not sites.isdisjoint(each.metadata.name for each in related):
+        return set()
+    dependents = services_calling(view, service)
+    return set() if sites.isdisjoint(dependents) else dependents
 
 
 def _has_locked_volume(view: View, pod: Pod) -> bool:

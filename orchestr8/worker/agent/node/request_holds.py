@@ -1,23 +1,25 @@
 """Tells this node's proxies which Services' requests to hold, and reports the requests that are still in flight.
 
-A Service is held while its EndpointSlices are marked, or while a mark or a lease of the leader covers its namespace. A
-mark counts until the Service rules without it are loaded, so that no released request meets an outdated rule. Every
-hold expires on this node's clock, and in the proxy too, in case the worker stops. The proxy's hold_map.lua describes
-the files.
+A Service is held while its EndpointSlices are marked, or while another Service's mark or a lease of the leader covers
+it. A mark counts until the Service rules without it are loaded, so that no released request meets an outdated rule.
+Every hold expires on this node's clock, and in the proxy too, in case the worker stops. The proxy's hold_map.lua
+describes the files.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import NamedTuple
 
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.network.request_holds import (
     HOLD_SECONDS_MAX,
+    Hold,
     ServiceName,
-    held_namespaces,
+    dependent_holds,
     held_services,
     service_name,
 )
@@ -32,11 +34,23 @@ from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.proxy_files import ProxyReport
 from orchestr8.worker.network.families import valid_address
 
-_ALL = ""  # in place of a Service's name: the whole namespace
 _REFRESH_SECONDS = 1.0
 _WATCH_SECONDS = 5.0  # after a master's last question, the proxies stop counting
 _REPORT_SECONDS = 2.0  # an older report is from a process that has exited
 _SETTLE_SECONDS = 0.3  # time for the processes of earlier configurations to write their first reports
+
+
+class _Mark(NamedTuple):
+    """The mark of a Service, which holds either its own requests or those of its dependents."""
+
+    namespace: str
+    service: str
+    is_for_dependents: bool
+
+
+class _Lease(NamedTuple):
+    end: float
+    services: tuple[str, ...]  # if empty, all of the namespace
 
 
 class RequestHolds:
@@ -53,9 +67,9 @@ class RequestHolds:
         self._wait_for_rules = wait_for_rules
         self._ended_marks: list[tuple[str, str]] = []  # leases that last until all nodes have the new rules
         self._woken = Wakeup()
-        self._loaded_marks: Mapping[ServiceName, str] = {}
-        self._mark_ends: dict[tuple[ServiceName, str], float] = {}
-        self._lease_ends: dict[tuple[str, str], float] = {}  # by namespace and holder
+        self._loaded_marks: Mapping[_Mark, Hold] = {}
+        self._mark_leases: dict[tuple[_Mark, str], _Lease] = {}  # by the mark and its start
+        self._leases: dict[tuple[str, str], _Lease] = {}  # by namespace and holder
         self._watch_ends: dict[ServiceName, float] = {}
         self._watched_since: dict[ServiceName, float] = {}  # wall time, for comparison with the reports
         self._written: dict[str, str] = {}  # by the uid of the proxy pod
@@ -74,7 +88,7 @@ class RequestHolds:
 
     async def _end_after_rules(self, namespace: str, holder: str) -> None:
         await self._wait_for_rules(namespace)
-        self._lease_ends.pop((namespace, holder), None)
+        self._leases.pop((namespace, holder), None)
         self._woken.set()
 
     async def _write_holds(self, nursery: trio.Nursery) -> None:
@@ -87,7 +101,8 @@ class RequestHolds:
                 if self._written.get(uid) != text and await self._host.write_proxy_holds(uid, text):
                     self._written[uid] = text
             is_idle = not text and self._written.keys() >= set(self._proxies())
-            next_end = min(self._lease_ends.values(), default=math.inf) - self._clock.monotonic_seconds()
+            ends = (each.end for each in self._leases.values())
+            next_end = min(ends, default=math.inf) - self._clock.monotonic_seconds()
             with trio.move_on_after(math.inf if is_idle else max(0.0, min(next_end, _REFRESH_SECONDS))):
                 await self._woken.wait()
 
@@ -98,17 +113,22 @@ class RequestHolds:
         """Return when the hold of each held Service ends, and forget everything that has ended."""
         assignments, now = self._assignments(), self._clock.monotonic_seconds()
         marks = {**self._loaded_marks, **_marks(assignments)}
-        for ((namespace, name), since), end in self._mark_ends.items():
-            if name == _ALL and (namespace, name) not in marks:  # the sites' own nodes may load their rules later
-                self._lease_ends[namespace, since] = min(end, now + limits.RULES_SECONDS_MAX)
-                self._ended_marks.append((namespace, since))
-        self._mark_ends = {mark: self._mark_ends.get(mark, now + HOLD_SECONDS_MAX) for mark in marks.items()}
-        self._lease_ends = {key: end for key, end in self._lease_ends.items() if end > now}
-        ends = [(name, end) for (name, _), end in self._mark_ends.items() if end > now]
-        ends += [((namespace, _ALL), end) for (namespace, _), end in self._lease_ends.items()]
+        for (mark, since), lease in self._mark_leases.items():
+            if mark.is_for_dependents and mark not in marks:  # the sites' own nodes may load their rules later
+                key = mark.namespace, f"{mark.service} {since}"
+                self._leases[key] = lease._replace(end=min(lease.end, now + limits.RULES_SECONDS_MAX))
+                self._ended_marks.append(key)
+        ends = {key: lease.end for key, lease in self._mark_leases.items()}
+        self._mark_leases = {
+            (mark, hold.since): _Lease(ends.get((mark, hold.since), now + HOLD_SECONDS_MAX), hold.services)
+            for mark, hold in marks.items()
+        }
+        self._leases = {key: lease for key, lease in self._leases.items() if lease.end > now}
+        leases = [(mark.namespace, lease) for (mark, _), lease in self._mark_leases.items() if lease.end > now]
+        leases += [(namespace, lease) for (namespace, _), lease in self._leases.items()]
         holds: dict[ServiceName, float] = {}
-        for held, end in ends:
-            for each in self._services_in(held[0]) if held[1] == _ALL else [held]:
+        for namespace, (end, services) in leases:
+            for each in [(namespace, name) for name in services] or self._services_in(namespace):
                 holds[each] = max(end, holds.get(each, end))
         self._watch_ends = {name: end for name, end in self._watch_ends.items() if end > now and name in holds}
         self._watched_since = {name: self._watched_since[name] for name in self._watch_ends}
@@ -141,7 +161,7 @@ class RequestHolds:
     async def _answer(self, params: HoldParams) -> HoldState:
         now = self._clock.monotonic_seconds()
         if params.holder:
-            self._lease_ends[params.namespace, params.holder] = now + params.seconds
+            self._leases[params.namespace, params.holder] = _Lease(now + params.seconds, params.services)
         cluster_ips, held = self._cluster_ips(), self._current_holds()
         names = [name for name in self._services_in(params.namespace) if name[1] in (params.services or (name[1],))]
         for name in held.keys() & names:
@@ -168,9 +188,12 @@ def hold_state(proxies: Iterable[list[ProxyReport]], addresses: set[str], settle
     return HoldState(is_in_force=is_in_force, in_flight=in_flight)
 
 
-def _marks(assignments: Assignments) -> dict[ServiceName, str]:
-    namespaces = {(namespace, _ALL): since for namespace, since in held_namespaces(assignments.slices()).items()}
-    return held_services(assignments.slices()) | namespaces
+def _marks(assignments: Assignments) -> dict[_Mark, Hold]:
+    own, dependent = held_services(assignments.slices()), dependent_holds(assignments.slices())
+    return {
+        **{_Mark(*name, is_for_dependents=False): Hold(since, (name[1],)) for name, since in own.items()},
+        **{_Mark(*name, is_for_dependents=True): hold for name, hold in dependent.items()},
+    }
 
 
 def _is_proxy(pod: Pod) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, held_namespaces, held_services
+from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, dependent_holds, held_services
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.errors import Orchestr8Error
 from orchestr8.rpc.methods import RpcCaller
@@ -58,7 +58,7 @@ async def _wait_for_holds(
     def awaited_hold() -> AwaitHoldParams | None:
         slices = _slices_with(assignments(), pod, is_terminating=True)
         names = tuple(sorted(name for _, name in held_services(slices)))
-        return AwaitHoldParams(pod.namespace, () if held_namespaces(slices) else names) if names else None
+        return AwaitHoldParams(pod.namespace, () if dependent_holds(slices) else names) if names else None
 
     async def ask_master(params: AwaitHoldParams) -> None:
         with contextlib.suppress(Orchestr8Error):

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX, SITES_HELD
+from orchestr8.api.network.request_holds import DEPENDENTS, HELD_SINCE, HOLD_SECONDS_MAX, SITES_HELD
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
@@ -22,8 +22,9 @@ from orchestr8.worker.agent.node.request_holds import RequestHolds, hold_state
 ADDRESSES = {("shop", "web"): "10.96.0.1", ("shop", "db"): "10.96.0.2", ("blog", "web"): "10.96.0.3"}
 
 
-def assignments(*, is_marked, holds_sites=False):
+def assignments(*, is_marked, holds_sites=False, dependents=""):
     marks = ({HELD_SINCE: "x"} if is_marked else {}) | ({SITES_HELD: "true"} if holds_sites else {})
+    marks |= {DEPENDENTS: dependents} if dependents else {}
     meta = ObjectMeta(namespace="shop", labels={SERVICE_NAME: "web"}, annotations=marks)
     proxy = Pod(metadata=ObjectMeta(namespace="kube-system", labels={PROXY_LABEL: "proxy"}))
     services = [
@@ -78,6 +79,25 @@ async def test_mark_holds_its_namespace_until_all_nodes_have_the_rules(nursery, 
     node.confirmed.set()
     await trio.sleep(0.1 if has_masters else HOLD_SECONDS_MAX)
     assert node.text == ""
+
+
+@pytest.mark.parametrize(("dependents", "held"), [("web", ["10.96.0.1"]), ("db,gone", ["10.96.0.2", "10.96.0.1"])])
+async def test_mark_holds_only_the_dependents_that_it_lists(nursery, autojump_clock, dependents, held):
+    node = HoldingNode(nursery)
+    node.assignments = assignments(is_marked=True, holds_sites=True, dependents=dependents)
+    assert await node.held() == held
+    node.assignments = assignments(is_marked=False)
+    assert await node.held() == held[:1]  # until all nodes have the rules
+    node.confirmed.set()
+    await trio.sleep(0.1)
+    assert node.text == ""
+
+
+async def test_lease_holds_the_services_of_its_latest_renewal(nursery, autojump_clock):
+    node = HoldingNode(nursery)
+    for service in ("web", "db"):
+        await node.holds._answer(HoldParams(namespace="shop", services=(service,), holder="rewind", seconds=15))
+        assert await node.held() == [ADDRESSES["shop", service]]
 
 
 async def test_mark_and_lease_expire_without_the_masters(nursery, autojump_clock):

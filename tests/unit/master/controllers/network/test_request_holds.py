@@ -13,7 +13,7 @@ from orchestr8.api.network.request_holds import (
     HOLD_SECONDS_MAX,
     HOLDS_SITES,
     UNSCHEDULED_SECONDS_MAX,
-    held_namespaces,
+    dependent_holds,
     held_services,
 )
 from orchestr8.api.network.service import EndpointSlice, Service, ServicePort, ServiceSpec
@@ -126,7 +126,7 @@ def add_site(world, app="site"):
 
 def are_sites_held(world):
     is_held(world)
-    return bool(held_namespaces(world.list(EndpointSlice)))
+    return bool(dependent_holds(world.list(EndpointSlice)))
 
 
 @pytest.mark.parametrize("cluster_ip", ["10.96.0.9", "None"])
