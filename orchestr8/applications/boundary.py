@@ -20,6 +20,7 @@ from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.objects import APPLICATION_LABEL, Document
 
 APPLICATION, DATABASE = "app", "database"  # the other kinds of a Scope are those of workloads, in lower case
+HIDDEN_PROJECT = "project"  # a Compose project is no application while a container has its name
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
 MEMBER_KINDS = (
     *("ServiceAccount", "Secret", "ConfigMap", CLAIM, "NetworkPolicy", "Service"),
@@ -84,7 +85,8 @@ class Boundary(NamedTuple):
     """``own`` has what the scope owns, including claims that it no longer mounts.
 
     ``members`` has what the scope needs to run: its other objects, those of its ``databases``, and everything that they
-    refer to, even if that is missing. ``shared`` has the members that others need too.
+    refer to, even if that is missing. ``shared`` has the members that others need too, and ``borrowed`` those that
+    another application or workload owns.
     """
 
     scope: Scope
@@ -92,6 +94,12 @@ class Boundary(NamedTuple):
     members: frozenset[Ref]
     databases: tuple[str, ...]
     shared: Mapping[Ref, SharedPart]
+    borrowed: frozenset[Ref] = frozenset()
+
+    @property
+    def contents(self) -> frozenset[Ref]:
+        """Return everything that the scope owns or needs, except for the objects of its neighbours."""
+        return (self.own | self.members) - self.borrowed
 
     @property
     def claims(self) -> list[str]:
@@ -143,11 +151,18 @@ class Boundaries:
                 part = next((each for each in self.users_of(ref) if each in databases), owner)
                 shared[ref] = SharedPart(str(part if part and part.kind == DATABASE else ref), others)
         names = tuple(sorted(each.name for each in databases))
-        return Boundary(scope, frozenset(self._owned.get(scope, ())), members, names, shared)
+        borrowed = frozenset(each for each in members if self.owner_of(each) not in (None, scope, *databases))
+        return Boundary(scope, frozenset(self._owned.get(scope, ())), members, names, shared, borrowed)
 
     def users_of(self, ref: Ref) -> list[Scope]:
         """Return the scopes that have the object among their members."""
         return self._users.get(ref, [])
+
+    def other_users(self, ref: Ref, scope: Scope | None) -> list[Scope]:
+        """Return the users of the object other than ``scope``, including Jobs and Ingresses without an owner."""
+        referrers = (each.ref for each in self._outlines.values() if ref in each.uses)
+        owners = {self.owner_of(each) or Scope(each.kind.lower(), each.name) for each in referrers}
+        return sorted(each for each in owners.union(self.users_of(ref)) if each != scope)
 
     def owner_of(self, ref: Ref) -> Scope | None:
         """Return None if the object is missing, or is neither labelled nor a workload."""
@@ -162,7 +177,7 @@ class Boundaries:
         if name := application_of(labels):
             container = self._outlines.get(Ref("Deployment", name))
             is_hidden = PROJECT_LABEL in labels and container and container.labels.get(APPLICATION_LABEL) == name
-            return Scope("project" if is_hidden else APPLICATION, name)  # a container hides a project of its name
+            return Scope(HIDDEN_PROJECT if is_hidden else APPLICATION, name)
         if outline.scales is not None and outline.scales.kind in WORKLOAD_KINDS:
             return self.owner_of(outline.scales)
         return Scope(ref.kind.lower(), ref.name) if ref.kind in WORKLOAD_KINDS else None
@@ -177,7 +192,9 @@ class Boundaries:
         return {each.ref for each in outlines}.union(*(each.uses for each in outlines), *claims)
 
     def _databases_among(self, refs: Iterable[Ref]) -> set[Scope]:
-        owners = (self.owner_of(each) for each in refs if each.kind == "Secret")
+        """The server has the name of its Secret, so it is found even if the Secret is missing or may not be read."""
+        names = (each.name for each in refs if each.kind == "Secret")
+        owners = (self.owner_of(Ref(kind, name)) for name in names for kind in ("Secret", "Deployment"))
         return {each for each in owners if each is not None and each.kind == DATABASE}
 
 

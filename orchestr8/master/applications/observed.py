@@ -46,7 +46,7 @@ from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
-from orchestr8.compose.objects import claims_in, ingress_name
+from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.sources import record
@@ -207,7 +207,7 @@ class ObservedApplication(ApplicationMembers):
         return min(self._problems(), key=lambda each: each[0] != DOWN, default=(HEALTHY, note))
 
     def _problems(self) -> Iterator[tuple[str, str]]:
-        for name in sorted({name for each in self.workloads for name in claims_in(codec.to_builtins(each))}):
+        for name in self.boundary.claims:
             claim = self.view.get(PersistentVolumeClaim, self.namespace, name)
             if claim is None or claim.metadata.deletion_timestamp:
                 yield (

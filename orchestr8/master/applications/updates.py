@@ -14,7 +14,8 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
-from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.operation import NEEDS, REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.followed_images import major_tag_pattern, own_labels, pinned_images, with_newest, with_seen
@@ -33,7 +34,7 @@ from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.drain.window import maintenance_settings, open_since
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.runner import StartedJob
-from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.state.object_state import is_active, pods_of
@@ -43,6 +44,7 @@ from orchestr8.util.clock import past_time, to_seconds
 from orchestr8.util.retries import Backoff
 
 _TICK_SECONDS = 30
+_OPERATIONS_MAX = 4  # unfinished ones in the namespace, of which a popular tag could otherwise start hundreds
 _LOOKUP_SECONDS = 100
 _PUBLIC_SECONDS_MIN = 60
 _RETRY_SECONDS = 6 * 3_600
@@ -67,7 +69,7 @@ def is_from_registry(view: View, container: Container) -> bool:
 
 
 def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
-    for workload in (each for each in (*seen.workloads, *seen.databases) if each.kind != "Job"):
+    for workload in (each for each in (*seen.workloads, *seen.unshared_databases) if each.kind != "Job"):
         document = codec.to_builtins(workload)
         pods = list(filter(is_active, pods_of(seen.view, workload)))
         revisions = [each for each in seen.view.owned_by(workload.metadata) if isinstance(each, ReplicaSet)]
@@ -89,6 +91,18 @@ def _followed_tags(seen: ObservedApplication) -> dict[str, list[_UsedTag]]:
     for name, used in sorted(_used_tags(seen), key=lambda each: each[1].pod is None):
         tags.setdefault((update_mode(used.labels), name), []).append(used)
     return {name: users for mode in ("monitor", "release") for (own, name), users in tags.items() if own == mode}
+
+
+def _is_busy(view: View, meta: ObjectMeta) -> bool:
+    """Return whether an operation concerns the application. Updates also leave room for the operations of users."""
+    operations = unfinished_requests(view, meta.namespace)
+    members = ApplicationMembers(view, meta.namespace, meta.name).boundary.members
+    names = {meta.name, *(each.name for each in members)}
+    return len(operations) >= _OPERATIONS_MAX or any(
+        each.spec.target.rpartition("/")[2] in names
+        or any((use.kind, use.name) in members and use.access != NEEDS for use in each.status.uses or ())
+        for each in operations
+    )
 
 
 class ImageFollower:
@@ -181,7 +195,7 @@ class ImageFollower:
         view = self._deps.store.view()
         clock = self._deps.clock
         min_age = self._options.min_age_seconds
-        if image.since is None or image.error or image.is_monitored or unfinished_requests(view, self._meta.namespace):
+        if image.since is None or image.error or image.is_monitored or _is_busy(view, self._meta):
             return False
         is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None
         has_aged = not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age

@@ -21,7 +21,7 @@ from orchestr8.api.operation import GROUP
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.validation import syntax
-from orchestr8.applications.boundary import application_of
+from orchestr8.applications.boundary import APPLICATION, Ref
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
@@ -34,6 +34,7 @@ from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.status import problems_route
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.releases import SITE_DOWN, down_sites
@@ -173,7 +174,8 @@ async def _why_object(deps: FeatureDeps, call: Call) -> Response:
     if (stored := view.stored(kind.name, "" if is_namespace else namespace, name)) is None:
         where = "" if is_namespace else f' in namespace "{namespace}"'
         raise NotFound(f'{kind.singular} "{name}" not found{where}')
-    owner = application_of(stored.obj.metadata.labels)
+    scope = boundaries_in(view, namespace).owner_of(Ref(kind.name, name))
+    owner = scope.name if scope is not None and scope.kind == APPLICATION else ""
     if owner and call.may(Attributes("get", GROUP, PLURAL, namespace=namespace, name=owner)):
         known += applications.failed_release(view, stored.obj, owner, known)
     return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now()))

@@ -10,12 +10,13 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import application
+from orchestr8.applications.boundary import APPLICATION, Scope
 from orchestr8.manifests import diff
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.ledger import Ledger
-from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.state.batches import key_of
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -102,8 +103,8 @@ def _family(subject: Key, revisions: Ledger, notes: Ledger, view: View) -> set[i
     """Return the key hashes of the subject and everything that it owns or has owned."""
     live_children = [subject]
     if subject.kind == application.STORED_KIND:
-        members = ApplicationMembers(view, subject.namespace, subject.name)
-        live_children += map(key_of, (*members.removable(), *members.claims))
+        boundary = boundaries_in(view, subject.namespace).of(Scope(APPLICATION, subject.name))
+        live_children += (Key(kind, subject.namespace, name) for kind, name in boundary.contents)
     family, children = set(map(hash, live_children)), set(map(hash, live_children))
     for _ in range(_GENERATIONS):
         live_owners = filter(None, (view.stored(*key) for key in live_children if key.kind != "Pod"))

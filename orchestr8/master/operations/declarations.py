@@ -23,13 +23,15 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.applications.boundary import APPLICATION, HIDDEN_PROJECT, Boundaries, Boundary, Ref, Scope
 from orchestr8.applications.databases.engines import POSTGRES
-from orchestr8.applications.databases.objects import DATABASE_LABEL, claim_name
+from orchestr8.applications.databases.objects import DATABASE_LABEL, DatabaseRequest, claim_name
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS
-from orchestr8.applications.names import PROJECT_LABEL, object_name
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.update import object_names
 from orchestr8.errors import Orchestr8Error
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.concealment import reveal
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.volume_rules.matching import node_holding
@@ -38,6 +40,12 @@ from orchestr8.store.view import View
 _REBOOTS = "reboots"
 _Workload = Deployment | StatefulSet | DaemonSet
 _WORKLOAD_TYPES: tuple[type[_Workload], ...] = (Deployment, StatefulSet, DaemonSet)
+
+
+class _PlannedDatabases(msgspec.Struct):
+    """The part of a release's state that a declaration needs."""
+
+    databases: list[DatabaseRequest] = []
 
 
 def declare_backup(view: View, operation: Operation) -> Iterator[Use]:
@@ -86,21 +94,26 @@ def declare_rewind(view: View, operation: Operation) -> Iterator[Use]:
 def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     """Until it commits, a release only builds and plans, which no edit can break."""
     scope, status = _Scope(view, operation), operation.status
-    services = [
-        each for each in scope.all_workloads if object_name(each.metadata.labels.get(PROJECT_LABEL, "")) == scope.name
-    ]
+    boundary = _released_boundary(boundaries_in(view, operation.namespace), operation.spec.target)
+    own = [each for each in scope.all_workloads if Ref(each.kind, each.metadata.name) in boundary.own]
+    services = [each for each in own if PROJECT_LABEL in each.metadata.labels]
     target = services or scope.target()
     claims = {name for each in target for name in _claims_of(each)}
-    databases = [each for each in scope.all_workloads if DATABASE_LABEL in each.metadata.labels]
+    database_names = set(boundary.databases)
     with suppress(Orchestr8Error, ValueError, msgspec.DecodeError):
         request = reveal(view, str(operation.spec.parameters.get("request")), ReleaseRequest)
-        databases = [] if request.database else databases
-        yield from scope.workloads(databases if request.images and not request.application.image else [], CHANGES)
+        if request.images and not request.application.image:
+            updated = (name for name in boundary.databases if Ref("Deployment", name) not in boundary.shared)
+            yield from scope.workloads(scope.databases({*updated}), CHANGES)
+        database_names |= {*request.application.databases.values(), *request.application.env_secrets}
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
         yield from (Use(NODE, each.node, NEEDS) for each in request.pending_builds if not status.committed)
+        if status.committed and request.project:  # only its plan names the databases that a project adds
+            database_names |= {each.name for each in reveal(view, str(status.state), _PlannedDatabases).databases}
+    databases = scope.databases(database_names)
     own_pods = pods_of(view, operation.obj)
     for job in view.list(Job, operation.namespace) if status.committed else ():  # it may be a migration
-        if object_name(job.metadata.labels.get(PROJECT_LABEL, "")) == scope.name:
+        if Ref("Job", job.metadata.name) in boundary.own:
             own_pods += pods_of(view, job)
     # A container keeps the changes from during its command.
     forbids = ("delete",) if own_pods and not services else ("delete", "spec")
@@ -120,6 +133,16 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
     yield from _nodes_of(own_pods)
     if status.uses is not None:  # a release must not wait for these nodes, as it may be what unblocks their drain
         yield from _nodes_of(pod for each in target for pod in pods_of(view, each))
+
+
+def _released_boundary(boundaries: Boundaries, target: str) -> Boundary:
+    """A release may also be that of a project that a container hides, of a database, or of a Deployment to adopt."""
+    kind, _, name = target.rpartition("/")
+    scopes = [Scope(APPLICATION, name), boundaries.owner_of(Ref("Deployment", name))]
+    if kind == "application":
+        scopes = [Scope(HIDDEN_PROJECT, name), Scope(APPLICATION, name)]
+    found = [boundaries.of(each) for each in scopes if each is not None]
+    return next((each for each in found if each.workloads), boundaries.of(Scope(APPLICATION, name)))
 
 
 def declare_watch(view: View, operation: Operation) -> Iterator[Use]:
@@ -175,6 +198,9 @@ class _Scope:
         return [
             each for each in self.all_workloads if (each.kind.lower(), each.metadata.name) == (self._kind, self.name)
         ]
+
+    def databases(self, names: Collection[str]) -> list[_Workload]:
+        return [each for each in self.all_workloads if each.metadata.labels.get(DATABASE_LABEL) in names]
 
     def claim_names(self) -> list[str]:
         return [each.metadata.name for each in self._view.list(PersistentVolumeClaim, self._namespace)]

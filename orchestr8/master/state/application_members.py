@@ -1,17 +1,17 @@
-"""The stored objects that make up an application. Pure.
+"""The stored objects within an application's boundary, by their types. Pure.
 
 They have labels but no owner reference, so adoption does not touch them, and no garbage collector deletes them.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cached_property
 from typing import Any, TypeVar
 
 from orchestr8.api.application import STORED_KIND, Application
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.policy import NetworkPolicy
@@ -20,14 +20,14 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.boundary import application_of
+from orchestr8.applications.boundary import APPLICATION, DATABASE, Ref, Scope
 from orchestr8.applications.clone import ISSUED_MARKS
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
-from orchestr8.applications.variables import variable_references
 from orchestr8.compose.objects import SERVICE_LABEL, ingress_name
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.store.view import View
 
 T = TypeVar("T", bound=Object)
@@ -40,20 +40,19 @@ def find_application(view: View, namespace: str, name: str) -> Application | Non
 
 
 class ApplicationMembers:
-    """``deployment`` is that of a single container. It hides a Compose project with the same name."""
+    """``deployment`` is that of a single container."""
 
     def __init__(self, view: View, namespace: str, name: str) -> None:
         self.view, self.namespace, self.name = view, namespace, name
-        found = view.get(Deployment, namespace, name)
+        self._boundaries = boundaries_in(view, namespace)
+        self.boundary = self._boundaries.of(Scope(APPLICATION, name))
+        found = view.get(Deployment, namespace, name) if Ref("Deployment", name) in self.boundary.own else None
         self.deployment = found if found and found.metadata.labels.get(APPLICATION_LABEL) == name else None
 
     def labelled(self, cls: type[T]) -> list[T]:
-        return [
-            each
-            for each in self.view.list(cls, self.namespace)
-            if application_of(labels := each.metadata.labels) == self.name
-            and not (FOLLOWS in labels or controller_of(each) or (self.deployment and PROJECT_LABEL in labels))
-        ]
+        """Return the application's own objects, except for followers and objects that a controller manages."""
+        found = self._stored(cls, self.boundary.own)
+        return [each for each in found if FOLLOWS not in each.metadata.labels and not controller_of(each)]
 
     @cached_property
     def workloads(self) -> list[Workload]:
@@ -72,38 +71,50 @@ class ApplicationMembers:
 
     @cached_property
     def followers(self) -> list[Deployment | CronJob]:
-        deployments = self.view.list(Deployment, self.namespace)
-        names = {each.metadata.name for each in self.workloads}
-        names |= {self.name} - {each.metadata.name for each in deployments}
-        found: list[Deployment | CronJob] = [*deployments, *self.view.list(CronJob, self.namespace)]
-        return [each for each in found if each.metadata.labels.get(FOLLOWS) in names]
+        own = self.boundary.own
+        found: list[Deployment | CronJob] = [*self._stored(Deployment, own), *self._stored(CronJob, own)]
+        return [each for each in found if FOLLOWS in each.metadata.labels]
 
     @cached_property
     def databases(self) -> list[Deployment]:
-        templates = (codec.to_builtins(each)["spec"]["template"] for each in self.workloads)
-        secrets = {name for each in templates for kind, name, _ in variable_references(each) if kind == "Secret"}
-        found = (self.view.get(Deployment, self.namespace, name) for name in sorted(secrets))
-        return [each for each in found if each and DATABASE_LABEL in each.metadata.labels]
+        return self._stored(Deployment, (Ref("Deployment", name) for name in self.boundary.databases))
+
+    @property
+    def unshared_databases(self) -> list[Deployment]:
+        """Return the databases that the application may change without asking."""
+        return [each for each in self.databases if ref_of(each) not in self.boundary.shared]
 
     @cached_property
     def claims(self) -> list[PersistentVolumeClaim]:
-        """Return the claims that the workloads and their databases mount."""
-        users: list[Workload] = [*self.workloads, *self.databases]
-        sources = (volume.persistent_volume_claim for each in users for volume in each.spec.template.spec.volumes)
-        names = dict.fromkeys(each.claim_name for each in sources if each)
-        return [claim for name in names if (claim := self.view.get(PersistentVolumeClaim, self.namespace, name))]
+        """Return the claims that the workloads, their followers and their databases mount."""
+        return self._stored(PersistentVolumeClaim, self.boundary.members)
+
+    def other_users(self, obj: Object) -> list[Scope]:
+        """Return the neighbours that need the object. A database is not a user of its own objects."""
+        users = self._boundaries.other_users(ref_of(obj), self.boundary.scope)
+        return [each for each in users if each != Scope(DATABASE, obj.metadata.labels.get(DATABASE_LABEL, ""))]
 
     def removable(self) -> list[Any]:
         """Return what is deleted with the application. Secret variables stay, as the data may be encrypted with one."""
-        ingresses = self.labelled(Ingress)
-        others = (each for each in self.view.list(Ingress, self.namespace) if each not in ingresses)
-        own, shared = ({tls.secret_name for each in group for tls in each.spec.tls} for group in (ingresses, others))
-        certificates = (
-            each
-            for each in self.view.list(Secret, self.namespace)
-            if each.metadata.name in own - shared and not ISSUED_MARKS.isdisjoint(each.metadata.annotations)
-        )
-        files = (e for e in (*self.labelled(Secret), *self.labelled(ConfigMap)) if PROJECT_LABEL in e.metadata.labels)
         network = (*self.labelled(Service), *self.labelled(NetworkPolicy))
+        files = (each for each in self.files() if not self.other_users(each))
         # The Deployment is last, because without it a project with the same name would count as this application.
-        return [*ingresses, *certificates, *network, *files, *self.followers, *self.workloads]
+        return [*self.labelled(Ingress), *files, *network, *self.followers, *self.workloads]
+
+    def files(self) -> list[Secret | ConfigMap]:
+        """Return the issued certificates and a project's files, which are deleted unless a neighbour uses them."""
+        names = (Ref("Secret", tls.secret_name or "") for each in self.labelled(Ingress) for tls in each.spec.tls)
+        secrets = self._stored(Secret, self.boundary.contents.intersection(names))
+        own: list[Secret | ConfigMap] = [*self.labelled(Secret), *self.labelled(ConfigMap)]
+        return [
+            *(each for each in secrets if not ISSUED_MARKS.isdisjoint(each.metadata.annotations)),
+            *(each for each in own if PROJECT_LABEL in each.metadata.labels),
+        ]
+
+    def _stored(self, cls: type[T], refs: Iterable[Ref]) -> list[T]:
+        names = sorted(each.name for each in refs if each.kind == cls.__name__)
+        return [found for name in names if (found := self.view.get(cls, self.namespace, name)) is not None]
+
+
+def ref_of(obj: Object) -> Ref:
+    return Ref(type(obj).__name__, obj.metadata.name)

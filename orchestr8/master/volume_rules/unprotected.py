@@ -32,17 +32,18 @@ from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.applications.boundary import application_of
+from orchestr8.applications.boundary import APPLICATION, Ref
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths
 from orchestr8.applications.names import PROJECT_LABEL
+from orchestr8.master.state.boundaries import BOUNDARY_KINDS, boundaries_in
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.view import View
 
 _TEMPLATED = (Deployment, StatefulSet, DaemonSet, Job, ReplicaSet, ReplicationController)
 _WORKLOAD_KINDS = frozenset(each.__name__ for each in (*_TEMPLATED, CronJob, Pod))
-_READ_KINDS = _WORKLOAD_KINDS | {"ConfigMap", "PersistentVolume", "PersistentVolumeClaim"}
+_READ_KINDS = _WORKLOAD_KINDS | BOUNDARY_KINDS | {"PersistentVolume"}
 _NOT_FILES = ("Socket", "CharDevice", "BlockDevice")
 _PLUGIN_PATHS = ("/etc/cni", "/opt/cni", "/etc/cdi", "/var/log/pods", "/var/log/containers")
 
@@ -52,16 +53,15 @@ def unprotected_data(view: View, workload: Object) -> list[UnprotectedData]:
     if (spec := _pod_spec(workload)) is None:
         return []
     meta = workload.metadata
-    applications = tuple(filter(None, [application_of(meta.labels)]))
     title = f"{type(workload).__name__.lower()}/{meta.name}"
-    own = partial(UnprotectedData, namespace=meta.namespace, workload=title, applications=applications)
+    own = partial(UnprotectedData, namespace=meta.namespace, workload=title)
     reason = EXCLUDED if is_opted_out(meta.annotations) else UNSUPPORTED
     written, found = _written_paths(spec), []
     for volume in spec.volumes:
         if source := volume.persistent_volume_claim:
             claim = view.get(PersistentVolumeClaim, meta.namespace, source.claim_name)
             if data := claim and _of_claim(view, claim, is_written=volume.name in written):
-                found.append(replace(data, applications=applications))
+                found.append(data)
         elif volume.name not in written:
             continue
         elif path := _host_data_path(volume):
@@ -79,11 +79,14 @@ def unprotected_data(view: View, workload: Object) -> list[UnprotectedData]:
 
 
 def unprotected_among(view: View, workloads: Iterable[Object]) -> list[UnprotectedData]:
-    """Return the unprotected data of several workloads. A claim that they share is listed once."""
+    """Return the unprotected data of several workloads, with its applications. A shared claim is listed once."""
     merged: dict[tuple[str, str], UnprotectedData] = {}
-    for each in (data for workload in workloads for data in unprotected_data(view, workload)):
-        known = merged.get(key := (each.namespace, each.name), each)
-        merged[key] = replace(each, applications=tuple(sorted({*known.applications, *each.applications})))
+    for workload in workloads:
+        for each in unprotected_data(view, workload):
+            known = merged.get(key := (each.namespace, each.name), each)
+            users = boundaries_in(view, each.namespace).users_of(Ref(type(workload).__name__, workload.metadata.name))
+            applications = {*known.applications, *(user.name for user in users if user.kind == APPLICATION)}
+            merged[key] = replace(each, applications=tuple(sorted(applications)))
     return list(merged.values())
 
 

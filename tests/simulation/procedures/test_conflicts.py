@@ -89,7 +89,8 @@ async def test_drain_waits_for_a_release_command_without_delaying_other_namespac
 
 async def test_edits_that_would_break_a_release_are_refused(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path) as cluster:
-        await cluster.run(deploy(cluster, "v1", VOLUME))
+        await cluster.run("create secret generic db --from-literal URL=1")
+        await cluster.run(deploy(cluster, "v1", f"{VOLUME} --env-from db"))
         await cluster.run(f"create deployment db --image {cluster.push('registry.test/db:1')}")
         await cluster.run("label deploy/db orchestr8.io/database=db")
         node, other = nodes_of_shop(cluster)

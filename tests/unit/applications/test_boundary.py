@@ -51,6 +51,18 @@ def test_neighbours_with_their_own_databases_share_nothing():
     assert shop.members.isdisjoint(found.of(BLOG).members)
 
 
+def test_a_database_is_found_without_its_secret():
+    assert boundaries(application("shop", secrets=["db"]), database("db")[:1]).of(SHOP).databases == ("db",)
+
+
+def test_a_neighbours_object_is_borrowed_and_an_unlabelled_ingress_is_a_user():
+    certificate = document("Secret", "tls", {"orchestr8.io/application": "blog"})
+    ingress = document("Ingress", "old", tls=[{"secretName": "tls"}])
+    found = boundaries(application("shop", secrets=["tls", "keys"]), application("blog"), [certificate, ingress])
+    assert names(found.of(SHOP).contents) == ["deployment/shop", "secret/keys", "service/shop"]
+    assert names(found.other_users(Ref("Secret", "tls"), BLOG)) == ["app/shop", "ingress/old"]
+
+
 def test_a_shared_database_is_one_part_with_all_its_objects():
     found = boundaries(application("shop", secrets=["db"]), application("blog", secrets=["db"]), database("db"))
     shared = found.of(SHOP).shared

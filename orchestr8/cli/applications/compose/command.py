@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
+from orchestr8.applications.boundary import Ref
 from orchestr8.applications.names import object_name
 from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
@@ -24,6 +25,7 @@ from orchestr8.cli.applications.deploy.deleted_data import IGNORE, deleted_data_
 from orchestr8.cli.objects.change.data_loss import announce_deletion
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.containers.logs import MAX_LOG_STREAMS, print_all
+from orchestr8.cli.objects.workloads.boundaries import read_boundaries
 from orchestr8.cli.objects.workloads.compose_project import CLAIM, KINDS, ProjectObjects
 from orchestr8.cli.options.arguments import F, ignored_yes_option, option_value, with_cluster_options
 from orchestr8.cli.options.cluster import with_cluster
@@ -282,7 +284,8 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:
     """Remove the project or some of its services.
 
-    Volumes are kept unless you pass -v, and bind mounts always. An unfinished `up` or `deploy` is cancelled first.
+    Volumes are kept unless you pass -v. Bind mounts, and objects that other applications use, are always kept. An
+    unfinished `up` or `deploy` is cancelled first.
     """
     seconds, objects = duration_seconds(timeout), _project_objects(cluster)
 
@@ -295,6 +298,7 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
         if not dry_run and cancel_releases(objects):
             found = find_objects()
     deadline = cluster.clock.monotonic_seconds() + seconds
+    has_objects, found = bool(found), _without_shared(cluster, found)
     claims = [each for each in found if each["kind"] == CLAIM]
     kept = [each for each in claims if not volumes or annotation(each, BIND_SOURCE)]
     discarded = [each for each in claims if each not in kept]
@@ -307,8 +311,20 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
     if bound := [each["metadata"]["name"] for each in kept if annotation(each, BIND_SOURCE)]:
         hint = f" (to delete one: orchestr8 delete pvc CLAIM -n {cluster.namespace})" if volumes else ""
         click.echo(f"bind mounts kept: {', '.join(bound)}{hint}")
-    if not found:
+    if not has_objects:
         click.echo(f"The project has no objects in namespace {cluster.namespace}.", err=True)
+
+
+def _without_shared(cluster: Cluster, found: list[Object]) -> list[Object]:
+    """Return the objects that no other application or workload uses, and name the others."""
+    boundaries, unshared = read_boundaries(cluster, found), []
+    for each in found:
+        ref = Ref(each["kind"], each["metadata"]["name"])
+        if users := boundaries.other_users(ref, boundaries.owner_of(ref)):
+            click.echo(f"{ref} kept for {', '.join(map(str, users))}")
+        else:
+            unshared.append(each)
+    return unshared
 
 
 def _mark_discarded(objects: ProjectObjects, claim: Object) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.applications.boundary import DATABASE, Ref, Scope
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.applications.databases.objects import (
     CONTAINER,
@@ -21,13 +22,14 @@ from orchestr8.applications.databases.objects import (
 from orchestr8.cli.applications.databases import backups
 from orchestr8.cli.applications.databases.creation import create_database
 from orchestr8.cli.applications.databases.dumps import DumpTransfer
-from orchestr8.cli.applications.databases.lookup import DATABASES_PATH, check_name, find_database, workloads_using
+from orchestr8.cli.applications.databases.lookup import DATABASES_PATH, check_name, find_database
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.objects.change.data_loss import announce_deletion
 from orchestr8.cli.objects.change.delete import wait_for_deletion
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.containers.exec import attach_terminal, exec_path
 from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.objects.workloads.boundaries import read_boundaries
 from orchestr8.cli.objects.workloads.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.options.arguments import ignored_yes_option, output_option, yes_option
 from orchestr8.cli.options.cluster import with_cluster
@@ -214,7 +216,8 @@ def delete(cluster: Cluster, name: str, yes: bool) -> None:
     if not objects:
         raise NotFound(f"there is no database {name} in namespace {cluster.namespace}")
     announce_deletion(cluster, [item for item, _ in objects])
-    printing.print_warnings(f"{each} uses this database" for each in workloads_using(cluster, name))
+    users = read_boundaries(cluster).other_users(Ref("Secret", name), Scope(DATABASE, name))
+    printing.print_warnings(f"{each} uses this database" for each in users)
     if not yes:
         confirm(f"Delete database {name}?")
     for item, uid in objects:

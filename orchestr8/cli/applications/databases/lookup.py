@@ -1,18 +1,16 @@
-"""Find databases, and the workloads that use them."""
+"""Find databases."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 
 import click
 
 from orchestr8.api.validation import syntax
-from orchestr8.applications.databases.objects import Database, clients_of
+from orchestr8.applications.databases.objects import Database
 from orchestr8.cli.objects.writing import read_objects
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import Forbidden
 
 DATABASES_PATH = "/orchestr8/v1/databases"
 
@@ -48,12 +46,3 @@ def database_variables(cluster: Cluster, options: Sequence[str]) -> dict[str, st
                 f"--database OTHER_URL={name}"
             )
     return variables
-
-
-def workloads_using(cluster: Cluster, name: str) -> list[str]:
-    """Return the workloads that get variables from the database's Secret, as far as the user may list them."""
-    users = []
-    for plural in ("deployments", "statefulsets", "daemonsets", "cronjobs"):
-        with suppress(Forbidden):
-            users += clients_of(name, cluster.list(cluster.find(plural), cluster.namespace))
-    return users

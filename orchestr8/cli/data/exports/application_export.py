@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from orchestr8.applications.boundary import application_of, referenced_names
-from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.boundary import APPLICATION, DATABASE, Boundaries, Scope, outline_of
 from orchestr8.applications.objects import Document
-from orchestr8.cli.objects.workloads.applications import LiveApplication
+from orchestr8.manifests.export import built_in_kind
 
 
-def application_objects(app: LiveApplication, documents: Sequence[Document]) -> list[Document]:
-    """Return the Namespace, the objects of the application and its databases, and the objects that they refer to."""
-
-    def is_own(document: Document) -> bool:
-        labels = document["metadata"].get("labels") or {}
-        is_member = application_of(labels) == app.name or labels.get(DATABASE_LABEL) in app.status.databases
-        is_member |= f"{document['kind'].lower()}/{document['metadata']['name']}" in app.status.workloads
-        return is_member or document["kind"] == "Namespace"
-
-    used = {key for each in documents if is_own(each) for key in referenced_names(each.get("spec"))}
-    return [each for each in documents if is_own(each) or (each["kind"], each["metadata"]["name"]) in used]
+def application_objects(name: str, documents: Sequence[Document]) -> tuple[list[Document], list[str]]:
+    """Return the Namespace and the objects within the boundary, and a warning for each that a neighbour owns."""
+    outlines = [outline_of(each | {"kind": built_in_kind(each) or f"{each['kind']}.custom"}) for each in documents]
+    boundaries = Boundaries(outlines)
+    boundary = boundaries.of(Scope(APPLICATION, name))
+    refs = boundary.contents.union(*(boundaries.of(Scope(DATABASE, each)).own for each in boundary.databases))
+    pairs = zip(documents, outlines, strict=True)
+    warnings = [
+        f"skipped {each}, which app/{name} needs, because it belongs to {boundaries.owner_of(each)}"
+        for each in sorted(boundary.borrowed)
+    ]
+    return [each for each, outline in pairs if outline.ref in refs or outline.ref.kind == "Namespace"], warnings

@@ -61,6 +61,7 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
     controllers, volume data and loaded images are not exported. Secrets are exported unencrypted.
 
     With app/NAME, export that application, its databases and the objects that they use, by default to standard output.
+    The objects of other applications are left out.
     """
     app = None
     if named := re.fullmatch(r"app(?:lication)?s?/([a-z0-9-]+)", file):
@@ -77,7 +78,8 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
             source = name.removeprefix(SOURCE_PREFIX).replace(".", "/")
             printing.print_warnings([f"skipped Git source {source}, which uses one user's permissions; add it again"])
     if app is not None:
-        manifests = application_objects(app, manifests)
+        manifests, warnings = application_objects(app.name, manifests)
+        printing.print_warnings(warnings)
         if app.spec.source.git:
             printing.print_warnings(
                 ["the export does not follow the branch: run `orchestr8 deploy URL` after the import"]

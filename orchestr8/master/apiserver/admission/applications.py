@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import msgspec
@@ -11,7 +11,7 @@ from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import FINALIZER, Application, ApplicationSpec
 from orchestr8.api.core.configuration import Secret
-from orchestr8.api.meta import with_metadata
+from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.applications.databases.objects import DATABASE_LABEL
@@ -26,7 +26,7 @@ from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.request_warnings import add_warnings
-from orchestr8.master.state.application_members import ApplicationMembers
+from orchestr8.master.state.application_members import ApplicationMembers, ref_of
 from orchestr8.store.view import View
 
 _UPDATES_WILL_FAIL = (
@@ -93,13 +93,23 @@ def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
 
 def _deletion_warnings(members: ApplicationMembers) -> Iterator[str]:
     where = f"-n {members.namespace}"
-    for name in (each.metadata.name for each in members.databases):
-        yield f"the database {name} is kept. To delete it: orchestr8 database delete {name} {where}"
-    claims = (*members.claims, *members.labelled(PersistentVolumeClaim))
-    for name in dict.fromkeys(each.metadata.name for each in claims if DATABASE_LABEL not in each.metadata.labels):
-        yield f"the claim {name} is kept. To delete its data: orchestr8 delete pvc {name} {where}"
-    if any(OWN_SECRET in each.metadata.labels for each in members.labelled(Secret)):
+    claims = {each.metadata.name: each for each in (*members.claims, *members.labelled(PersistentVolumeClaim))}
+    variables = [each for each in members.labelled(Secret) if OWN_SECRET in each.metadata.labels]
+
+    def kept(title: str, objects: Iterable[Object], advice: str) -> str:
+        """Never advise deleting what a neighbour needs."""
+        users = sorted({user for each in objects for user in members.other_users(each)})
+        return f"{title} kept for {', '.join(map(str, users))}" if users else f"{title} kept. {advice} {where}"
+
+    for database in members.databases:
+        name = database.metadata.name
+        yield kept(f"the database {name} is", [database], f"To delete it: orchestr8 database delete {name}")
+    for name, claim in claims.items():
+        if DATABASE_LABEL not in claim.metadata.labels:
+            yield kept(f"the claim {name} is", [claim], f"To delete its data: orchestr8 delete pvc {name}")
+    if variables:
         selector = f"{APPLICATION_LABEL}={members.name}"
-        yield f"the secret variables are kept. To delete them: orchestr8 delete secret -l {selector} {where}"
+        yield kept("the secret variables are", variables, f"To delete them: orchestr8 delete secret -l {selector}")
+    yield from (kept(f"{ref_of(each)} is", [each], "") for each in members.files() if members.other_users(each))
     for ingress in members.labelled(Ingress):
         yield from (f"{rule.host} is no longer served" for rule in ingress.spec.rules if rule.host)

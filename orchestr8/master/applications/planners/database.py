@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.api.well_known import RESTARTED_AT
+from orchestr8.applications.boundary import Ref, outline_of
 from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import database_objects, object_names
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, object_key
@@ -61,7 +62,8 @@ async def restart_clients(session: ReleaseSession, name: str, state: ReleaseStat
     for each in await other_workloads(session) if ("Secret", name) in state.created else ():
         if (key := object_key(each)) in state.restarted or key[0] == "CronJob":
             continue
-        for client in databases.clients_of(name, [each]):
+        if key != ("Deployment", name) and Ref("Secret", name) in outline_of(each).uses:
+            client = Ref(*key)
             try:
                 await session.client.request("PATCH", session.target(*key), patch, MERGE_PATCH)
                 session.print_change(key, "restarted, because the password is new")

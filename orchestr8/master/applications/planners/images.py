@@ -43,7 +43,7 @@ class ImageUpdatePlanner(Planner):
         workloads = list[PlannedWorkload]()
         jobs = list[Dependency]()
         oldest_first = sorted(members.workloads, key=lambda each: (each.kind != "Job", each.metadata.created_seconds))
-        for kind, name in ((each.kind, each.metadata.name) for each in (*members.databases, *oldest_first)):
+        for kind, name in ((each.kind, each.metadata.name) for each in (*members.unshared_databases, *oldest_first)):
             if (live := await self.api.find(kind, name)) is None:
                 continue
             new = with_update((kind == "Job" and last_applied(live)) or live, request.images)
