@@ -124,6 +124,7 @@ class ApplicationSpec(_Fields, frozen=True):
     release_command: str = ""
     rehearse: bool = False
     rehearse_paths: tuple[str, ...] = ()
+    calls: tuple[str, ...] = ()
     updates: UpdateOptions = UpdateOptions()
     previews: PreviewsSpec | None = None
     deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from orchestr8.api.operation import CLAIM
@@ -182,9 +182,12 @@ class Boundaries:
             return self.owner_of(outline.scales)
         return Scope(ref.kind.lower(), ref.name) if ref.kind in WORKLOAD_KINDS else None
 
+    def with_databases(self, refs: Collection[Ref]) -> frozenset[Ref]:
+        """Return the objects, and those of the databases whose Secrets are among them."""
+        return frozenset(refs).union(*map(self._needed_by, self._databases_among(refs)))
+
     def _find_members(self, scope: Scope) -> frozenset[Ref]:
-        members = self._needed_by(scope)
-        return frozenset(members.union(*map(self._needed_by, self._databases_among(members) - {scope})))
+        return self.with_databases(self._needed_by(scope))
 
     def _needed_by(self, scope: Scope) -> set[Ref]:
         outlines = [self._outlines[each] for each in self._owned.get(scope, ()) if each.kind != CLAIM]

@@ -18,6 +18,7 @@ from orchestr8.api.meta import LabelSelector
 from orchestr8.api.pods import pod_security
 from orchestr8.api.pods.pod import PodSpec
 from orchestr8.api.storage import backup_policy
+from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.storage.volume import LOCAL_CLASS, OLD_CLASS
 from orchestr8.api.well_known import (
     AUTO_GROW,
@@ -29,8 +30,11 @@ from orchestr8.api.well_known import (
     PREFER_SNAPSHOTS,
     SOURCE_MARK,
 )
-from orchestr8.applications.clone_variables import use_copy_hosts
+from orchestr8.applications.clone_mounts import mounted_host_paths, remove_harmless_mounts
+from orchestr8.applications.clone_urls import find_copy_urls, set_copy_variables
+from orchestr8.applications.clone_variables import pod_template, use_copy_hosts
 from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.applications.hosts import redirected_hosts
 from orchestr8.applications.objects import REDIRECT_HOSTS, Document, annotations_of, set_annotation
 from orchestr8.applications.update import CLAIM
@@ -71,51 +75,86 @@ _LABEL_CHARS, _NAMES_SHOWN = 63, 5
 
 
 class CloneOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """``host`` replaces ``main_host``, by default the shortest one. ``own_classes`` store volumes on a node's disk."""
+    """``host`` replaces ``main_host``, by default the shortest one. ``own_classes`` store volumes on a node's disk.
+
+    Pods are copied without their mounts of the ``removed_host_paths``.
+    """
 
     source: str
     copy: str
     host: str = ""
     main_host: str = ""
     own_classes: frozenset[str] = frozenset()
+    removed_host_paths: tuple[str, ...] = ()
 
 
 class ClonePlan(msgspec.Struct, frozen=True):
     """``objects`` are in the order of their creation. ``hosts`` maps production's host names to the copy's.
 
-    ``variables`` are those in which these names were replaced.
+    ``variables`` are those in which these names were replaced. ``urls`` are for clone_urls.py.
     """
 
     objects: list[Document]
     hosts: dict[str, str]
     notes: list[str]
     variables: list[str]
+    urls: dict[str, str]
+
+
+class UnsafeCopy(BadRequest):
+    """``problem`` is the message without its advice."""
+
+    def __init__(self, name: str, namespace: str, reason: str) -> None:
+        self.problem = f"{name} cannot be copied safely: {reason}"
+        super().__init__(f"{self.problem}. To leave it out: orchestr8 annotate {name} -n {namespace} {SKIP}=true")
 
 
 class _LeftOut(Exception):
     """The object is not copied. The argument is the reason, if the user should see one."""
 
 
-def plan_clone(documents: Sequence[Document], options: CloneOptions) -> ClonePlan:
-    """Raises BadRequest if a copy could reach production's data or would take its host name."""
+def plan_clone(documents: Sequence[Document], options: CloneOptions, namespace: Sequence[Document] = ()) -> ClonePlan:
+    """Raises BadRequest if a copy could reach production's data or would take its host name.
+
+    If the documents are only a part of their ``namespace``, the host names of the rest are replaced too. A variable
+    would otherwise send the copy's visitors to production's neighbour.
+    """
     authored = [each for each in documents if _is_authored(each)]
-    hosts, objects = _map_hosts(authored, options), []
+    hosts, objects = _map_hosts([*filter(_is_authored, namespace)] or authored, options), []
     notes = [note for each in documents if not _is_authored(each) and (note := _describe_excluded(each))]
     for each in authored:
         name = f"{each['kind'].lower()}/{each['metadata']['name']}"
         try:
             objects.append(_copy_of(each, options, hosts))
+            if paths := mounted_host_paths((pod_template(each) or {}).get("spec", {})):
+                notes.append(f"{name} runs without the node's {', '.join(paths)} in the copy")
         except _LeftOut as reason:
             notes += [f"{name} is not copied: {reason}"] if reason.args else []
         except BadRequest as error:
-            raise BadRequest(
-                f"{name} cannot be copied safely: {error.message}. To leave it out: orchestr8 annotate {name} "
-                f"-n {options.source} {SKIP}=true"
-            ) from error
+            raise UnsafeCopy(name, options.source, error.message) from error
     notes += [_describe_stopped(each, options) for each in objects if each.get("spec", {}).get("replicas") == 0]
     # Limits must precede the pods whose defaults they set.
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
-    return ClonePlan(objects, hosts, notes, use_copy_hosts(objects, hosts))
+    set_copy_variables(objects, urls := find_copy_urls(objects, options.copy, options.host))
+    variables = use_copy_hosts(objects, hosts)
+    return ClonePlan(_with_updated_followers(objects), hosts, notes, variables, urls)
+
+
+def _with_updated_followers(objects: list[Document]) -> list[Document]:
+    """Their controller would otherwise restart them in the copy, because their Deployment has new variables."""
+
+    def followed_by(document: Document) -> str:
+        return str(document["metadata"].get("labels", {}).get(FOLLOWS, ""))
+
+    mains = {
+        each["metadata"]["name"]: each for each in objects if each["kind"] == "Deployment" and not followed_by(each)
+    }
+    return [
+        updated_follower(each, main)
+        if each["kind"] in FOLLOWER_KINDS and (main := mains.get(followed_by(each)))
+        else each
+        for each in objects
+    ]
 
 
 def _describe_stopped(workload: Document, options: CloneOptions) -> str:
@@ -126,7 +165,9 @@ def _describe_stopped(workload: Document, options: CloneOptions) -> str:
     )
 
 
-def confine_released(documents: list[Document], source: str, name: str, hosts: Mapping[str, str]) -> list[Document]:
+def confine_released(
+    documents: list[Document], source: str, name: str, hosts: Mapping[str, str], urls: Mapping[str, str]
+) -> list[Document]:
     """Return the objects of a Compose project for its release in the copy ``name``. Raises BadRequest."""
     objects, options = copy.deepcopy(documents), CloneOptions(source=source, copy=name)
     for each in objects:
@@ -134,6 +175,8 @@ def confine_released(documents: list[Document], source: str, name: str, hosts: M
         try:
             if kind in (*WORKLOAD_KINDS, "Job"):
                 _confine_workload(each, options)
+            elif kind == CLAIM and each["spec"].get("storageClassName") == HOST_CLASS:
+                raise BadRequest("it is a directory of a node, so use a named volume")
             elif kind == CLAIM:
                 set_annotation(each, backup_policy.ENABLED, "false")
             elif kind == "Service" and "type" in each["spec"]:
@@ -144,6 +187,7 @@ def confine_released(documents: list[Document], source: str, name: str, hosts: M
                 _keep_ingress_rules(each["spec"], options)
         except BadRequest as error:
             raise BadRequest(f"{kind.lower()}/{own_name} is not safe in a copy of {source}: {error.message}") from error
+    set_copy_variables(objects, urls)
     use_copy_hosts(objects, hosts)
     return objects
 
@@ -272,6 +316,7 @@ def _confine_workload(manifest: Document, options: CloneOptions) -> None:
         for port in container.get("ports", ()):
             port.pop("hostPort", None)
             port.pop("hostIP", None)
+    remove_harmless_mounts(pod, options.removed_host_paths)
     if problems := list(host_access(template)):
         raise BadRequest(f"it uses {', '.join(problems)}")
     ephemeral = (each["ephemeral"]["volumeClaimTemplate"] for each in pod.get("volumes", ()) if "ephemeral" in each)

@@ -20,7 +20,7 @@ _WORD = re.compile(r"[\w.@-]+")
 def use_copy_hosts(objects: Sequence[Document], hosts: Mapping[str, str]) -> list[str]:
     """Change the objects in place, and return the names of the variables that have changed."""
     hosts = {host: new for host, new in hosts.items() if "." in host}  # "shop" may also be the name of a database
-    templates = [template for each in objects if (template := _pod_template(each)) is not None] if hosts else []
+    templates = [template for each in objects if (template := pod_template(each)) is not None] if hosts else []
     changed = [name for template in templates for name in _rename_in_template(template, hosts)]
     references = {reference for template in templates for reference in variable_references(template)}
     for each in (each for each in objects if each["kind"] in ("Secret", "ConfigMap")):
@@ -33,7 +33,13 @@ def use_copy_hosts(objects: Sequence[Document], hosts: Mapping[str, str]) -> lis
     return sorted(set(changed))
 
 
-def _pod_template(manifest: Document) -> Document | None:
+def pod_labels(manifest: Document) -> Mapping[str, str] | None:
+    """Return None if the object has no pods."""
+    template = pod_template(manifest)
+    return None if template is None else template.get("metadata", {}).get("labels") or {}
+
+
+def pod_template(manifest: Document) -> Document | None:
     spec = manifest.get("spec") or {}
     template: Document | None = spec.get("jobTemplate", {}).get("spec", spec).get("template")
     return manifest if manifest["kind"] == "Pod" else template

@@ -39,6 +39,15 @@ _EPHEMERAL_PATHS_MAX = 50
 REHEARSE = "orchestr8.io/rehearse"
 REHEARSE_PATHS = "orchestr8.io/rehearse-paths"
 REHEARSED_PATHS_MAX = 50
+CALLS, CALLS_MAX = "orchestr8.io/calls", 50  # on an application's workloads: KIND/NAME, separated by spaces
+CALLED_KINDS = {
+    **{each: each for each in ("app", "database", "deployment", "statefulset", "daemonset")},
+    "application": "app",
+    "deploy": "deployment",
+    "sts": "statefulset",
+    "ds": "daemonset",
+}
+COPY_HOST, COPY_URL = "ORCHESTR8_COPY_HOST", "ORCHESTR8_COPY_URL"  # variables that only the pods of a copy have
 PAGE_PATH = re.compile(r"/[!-~]{0,499}")
 STARTUP_SECONDS = 600
 UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
@@ -124,6 +133,7 @@ class DeployOptions(
     health_path: str = ""
     rehearse: bool | None = None  # None keeps the earlier choice, as it does for the paths
     rehearse_paths: tuple[str, ...] | None = None
+    calls: tuple[str, ...] | None = None  # the neighbours that its copies include; None keeps the earlier ones
     is_image_loaded: bool = False  # the cluster has the image, and no registry may have it
     architecture: str = ""  # of an image that runs on only one
     origin: ApplicationOrigin | None = None
@@ -170,6 +180,9 @@ def check_application(app: DeployOptions) -> None:
         checks.append(("rehearsePaths", len(paths), f"must have at most {REHEARSED_PATHS_MAX} paths"))
     for path in (each for each in paths if not PAGE_PATH.fullmatch(each)):
         checks.append(("rehearsePaths", path, "must be a percent-encoded URL path, such as /search?q=green%20tea"))
+    if len(calls := app.calls or ()) > CALLS_MAX:
+        checks.append(("calls", len(calls), f"must have at most {CALLS_MAX} names"))
+    checks += (("calls", each, _call_problem(each)) for each in calls)
     if len(ephemeral := app.ephemeral_paths or ()) > _EPHEMERAL_PATHS_MAX:
         checks.append(("ephemeralPaths", len(ephemeral), f"must have at most {_EPHEMERAL_PATHS_MAX} paths"))
     checks += (("ephemeralPaths", each, _path_problem(each)) for each in ephemeral)
@@ -194,6 +207,12 @@ def check_application(app: DeployOptions) -> None:
         errors.required("port", "the port on which the application listens")
     if errors.causes:
         raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
+
+
+def _call_problem(call: str) -> str:
+    kind, _, name = call.partition("/")
+    is_valid = kind in CALLED_KINDS and not syntax.subdomain(name)
+    return "" if is_valid else "must be app/NAME, database/NAME, deploy/NAME, sts/NAME or ds/NAME"
 
 
 def _path_problem(path: str) -> str:

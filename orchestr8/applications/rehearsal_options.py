@@ -1,10 +1,12 @@
-"""Remember the options of a rehearsal on an application's workloads. Pure."""
+"""Remember the options of rehearsals and previews on an application's workloads. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
+from orchestr8.applications.calls import recorded_calls
 from orchestr8.applications.objects import (
+    CALLS,
     REHEARSE,
     REHEARSE_PATHS,
     REHEARSED_PATHS_MAX,
@@ -21,8 +23,9 @@ def recorded_rehearsal(workloads: Iterable[Document]) -> tuple[bool, tuple[str, 
     return found.get(REHEARSE) == "true", tuple(found.get(REHEARSE_PATHS, "").split()[:REHEARSED_PATHS_MAX])
 
 
-def record_rehearsal(workload: Document, app: DeployOptions, live: Iterable[Document]) -> None:
+def record_rehearsal(workload: Document, app: DeployOptions, live: Collection[Document]) -> None:
     """An omitted option keeps its value from the ``live`` workloads."""
     is_on, paths = recorded_rehearsal(live)
+    set_annotation(workload, CALLS, " ".join(recorded_calls(live) if app.calls is None else app.calls))
     set_annotation(workload, REHEARSE, "true" if (is_on if app.rehearse is None else app.rehearse) else "")
     set_annotation(workload, REHEARSE_PATHS, " ".join(paths if app.rehearse_paths is None else app.rehearse_paths))

@@ -87,8 +87,11 @@ class ReleaseRequest(
     @property
     def new_features(self) -> list[Feature]:
         """Return the features of this request that masters of the previous release lack."""
-        has_ephemeral_paths = self.application.ephemeral_paths is not None
-        uses = {Feature.RELEASE_AGAIN: self.again, Feature.EPHEMERAL_PATHS: has_ephemeral_paths}
+        uses = {
+            Feature.RELEASE_AGAIN: self.again,
+            Feature.EPHEMERAL_PATHS: self.application.ephemeral_paths is not None,
+            Feature.CALLS: self.application.calls is not None,
+        }
         return [feature for feature, is_used in uses.items() if is_used]
 
     @property

@@ -17,6 +17,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.edited_objects import unmount
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths, mounts_by_path, persistent_mounts
 from orchestr8.applications.objects import (
+    CALLS,
     DATABASE_URL,
     PORT_NAME,
     REHEARSE,
@@ -32,7 +33,7 @@ from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.applications.update import writable_volumes
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
-_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, EPHEMERAL_PATHS)
+_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, CALLS, EPHEMERAL_PATHS)
 DEPLOY_OPTIONS = (*_KEPT_OPTIONS, ENV_FILES)
 
 

@@ -25,6 +25,8 @@ from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, 
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.image_volumes import ephemeral_paths, volume_paths
 from orchestr8.applications.objects import (
+    COPY_HOST,
+    COPY_URL,
     DATABASE_URL,
     PORT_NAME,
     VOLUME_NAME,
@@ -50,7 +52,8 @@ def container_spec(
     """Return all but the source and the host names. It omits what it cannot express, so no edit changes that."""
     container, template, name = main_container(deployment), deployment["spec"]["template"], _name(deployment)
     port = next((each["containerPort"] for each in container.get("ports", ()) if each.get("name") == PORT_NAME), None)
-    env, own = container.get("env", ()), annotations_of(template).get(OWN_SECRET)
+    env = [each for each in container.get("env", ()) if each["name"] not in (COPY_HOST, COPY_URL)]  # not the user's
+    own = annotations_of(template).get(OWN_SECRET)
     keys = {each["name"]: each.get("valueFrom", {}).get("secretKeyRef", {}) for each in env}
     secrets = (each["secretRef"].get("name") for each in container.get("envFrom", ()) if each.keys() == {"secretRef"})
     mounts = container.get("volumeMounts", ())
@@ -129,6 +132,7 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         updates=with_earlier_values(request.updates, spec.updates),
         rehearse=spec.rehearse if app.rehearse is None else app.rehearse,
         rehearse_paths=spec.rehearse_paths if app.rehearse_paths is None else app.rehearse_paths,
+        calls=spec.calls if app.calls is None else app.calls,
         release_command=spec.release_command if request.release_command is None else request.release_command,
     )
     if spec.source.compose:  # its variables are interpolated, and may be secret

@@ -30,7 +30,10 @@ _ITEMS_MAX = 50
 _CHECKED_ITEMS_MAX = 2_000  # checking a longer list or map would block the event loop
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
-_PROJECT_FIELDS = ("source", "hosts", "redirects", "port", "release_command", "previews", "rehearse", "rehearse_paths")
+_PROJECT_FIELDS = (
+    *("source", "hosts", "redirects", "port", "release_command"),
+    *("previews", "rehearse", "rehearse_paths", "calls"),
+)
 
 
 def edit_request(
@@ -72,6 +75,7 @@ def edit_request(
         health_path=new.health_path if "health_path" in changed else "",
         rehearse=new.rehearse if "rehearse" in changed else None,
         rehearse_paths=new.rehearse_paths if "rehearse_paths" in changed else None,
+        calls=new.calls if "calls" in changed else None,
         origin=ApplicationOrigin(repository=parse(new.source.image).name, source=new.source) if has_new_image else None,
         edit=edit,
     )

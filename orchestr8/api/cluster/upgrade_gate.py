@@ -28,6 +28,7 @@ class Feature(Enum):
     IMAGE_LABELS = "0.4.0", "read the labels that control an image's updates"
     EPHEMERAL_PATHS = "0.4.0", "release with --ephemeral-path"
     RELEASE_AGAIN = "0.4.0", "release with --again"
+    CALLS = "0.4.0", "release with --calls"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
 
     def __init__(self, since: str, action: str) -> None:

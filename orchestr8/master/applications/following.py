@@ -24,6 +24,7 @@ from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.builds.permission import check_may_build
+from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import FollowedApplication, Source
@@ -73,6 +74,7 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
             check_project_options(app, options.build)
         for pattern in request.preview_patterns:
             check_branch_pattern(pattern)
+        check_calls(view, app.namespace, app.calls or ())  # a preview may be copied before the release checks them
         if options.previews:
             check_may_clone(view, user, app.namespace, action="--previews")
         spec = checked_spec(app.name, _spec_of(options.location))

@@ -40,6 +40,7 @@ from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.calls import recorded_calls
 from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.applications.objects import main_container
@@ -117,7 +118,7 @@ class ObservedApplication(ApplicationMembers):
             origin = next(filter(None, map(recorded_origin, workloads)), None)
             spec = replace(spec, source=deployed_source(origin, self.image, self.project))
             rehearse, paths = recorded_rehearsal(workloads)
-            spec = replace(spec, rehearse=rehearse, rehearse_paths=paths)
+            spec = replace(spec, rehearse=rehearse, rehearse_paths=paths, calls=recorded_calls(workloads))
         for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
             spec = replace(spec, hosts=_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress))))
         spec = replace(spec, updates=self.updates)

@@ -14,6 +14,7 @@ from orchestr8.master.applications.applying import apply_object, naming_object
 from orchestr8.master.applications.claims import check_claims
 from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
@@ -40,6 +41,7 @@ class CheckedPlan(NamedTuple):
 async def check_release(planner: Planner, plan: ReleasePlan) -> CheckedPlan:
     """Guard the data, and send every change as a dry run. That needs the namespace, which a preview may lack."""
     api, request, results = planner.api, planner.request, {}
+    check_calls(api.view, api.namespace, request.application.calls or ())
     new = [each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live]
     used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
     is_copying = request.up is not None and bool(request.up.docker_host)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildResult
 from orchestr8.api.images.loaded_image import PRIVATE_TO, LoadedImage
+from orchestr8.api.images.names import parse
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.applications.build_objects import built_image_object, built_object_name
 from orchestr8.master.access.identity import Identity
@@ -69,10 +70,13 @@ async def mark_requested(deps: ApiDeps, image: LoadedImage) -> None:
     await client.request("PATCH", target, change, MERGE_PATCH)
 
 
-async def share_with_copy(deps: ApiDeps, source: str, copy: str) -> None:
-    """Let the namespace ``copy``, which must exist, use the private images of ``source``. It can be repeated."""
+async def share_with_copy(deps: ApiDeps, source: str, copy: str, withheld: Collection[str]) -> None:
+    """Let the namespace ``copy``, which must exist, use the private images of ``source``. It can be repeated.
+
+    ``withheld`` has the names, without their tags, of the images that it must not get.
+    """
     for image in deps.store.view().list(LoadedImage):
-        if source in (image.namespaces or ()):
+        if source in (image.namespaces or ()) and not any(parse(each).name in withheld for each in image.spec.names):
             await _change_namespaces(deps, image.metadata.name, lambda names: names | {copy})
 
 

@@ -1,4 +1,4 @@
-"""The operation that copies a namespace. It lives in the source, which it never changes.
+"""The operation that copies a namespace, or one application of it. It lives in the source, which it never changes.
 
     check -> commit -> namespace, record, policies -> claims with their data -> HAS DATA -> other objects -> wait
 
@@ -17,11 +17,13 @@ from msgspec.structs import replace
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import BACKUP, NOTE, WARNING
+from orchestr8.api.operation import BACKUP, CHANGES, NOTE, WARNING, Operation
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications import clone
+from orchestr8.applications.boundary import Ref
+from orchestr8.applications.clone_selection import select_copied, withheld_images
 from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import Document
 from orchestr8.applications.update import CLAIM
@@ -32,6 +34,7 @@ from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.builds.ownership import share_with_copy
 from orchestr8.master.clones import record
+from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.clones.host_names import check_copy_hosts
 from orchestr8.master.clones.record import NamespaceCopy
 from orchestr8.master.clones.removal import delete_copy
@@ -41,9 +44,10 @@ from orchestr8.master.clones.volumes import check_volumes, copy_volumes, with_ea
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.storage.backups.plan import due_first_backups
-from orchestr8.master.volume_rules.matching import is_local
+from orchestr8.master.volume_rules.matching import is_host_class, is_local
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import is_generated_for
@@ -72,7 +76,11 @@ async def perform_clone(run: OperationRun) -> None:
     if session.parameters.at:
         documents = await with_earlier_versions(session, documents, session.parameters.at)
     documents = pin_workloads(documents, session.parameters.images or {})
-    plan = clone.plan_clone(documents, options)
+    copied = documents
+    if part := session.parameters.part:
+        check_calls(session.view, session.source, part.calls)
+        copied = select_copied(documents, part, boundaries_in(session.view, session.source))
+    plan = clone.plan_clone(copied, options, documents)
     check_copy_hosts(session.view, session.source, session.parameters, plan.hosts)
     claims = [each for each in plan.objects if each["kind"] == CLAIM]
     if not run.is_committed:
@@ -81,11 +89,11 @@ async def perform_clone(run: OperationRun) -> None:
         if options.host and not plan.hosts:
             raise OperationFailed(f"namespace {session.source} has no Ingress with a host name", "omit --host")
         check_volumes(session, claims)
-        run.print(WARNING, *plan.notes, *_uncopied_kinds(session))
+        run.print(WARNING, *plan.notes, *(() if part else _uncopied_kinds(session)))
         if plan.variables:
             run.print(NOTE, f"These variables get the copy's host name: {', '.join(plan.variables)}")
         await run.commit(_State(), lambda view: None)
-    await _create_namespace(session, options, plan.hosts)
+    await _create_namespace(session, options, plan)
     await session.create(clone.isolation_policy())
     if session.parameters.preview is not None:
         pod_ranges = (run.deps.cluster_cidr, cluster_settings(session.view).spec.network.pod_cidr_v6)
@@ -93,7 +101,9 @@ async def perform_clone(run: OperationRun) -> None:
     if not run.state(_State).has_data:
         await copy_volumes(session, claims)
         await run.write(state=_State(has_data=True))
-    await share_with_copy(run.deps, session.source, session.copy)
+    # A rehearsed version may begin to use any of production's images, as it will in production.
+    withheld = withheld_images(documents, copied) if session.parameters.preview is not None else ()
+    await share_with_copy(run.deps, session.source, session.copy, withheld)
     run.progress.step("creating the objects")
     for each in (each for each in plan.objects if each["kind"] != CLAIM):
         await session.create(each)
@@ -111,12 +121,15 @@ async def undo_clone(run: OperationRun) -> str:
 
 
 def _options(session: CloneSession) -> clone.CloneOptions:
+    part = session.parameters.part
+    classes = (each for each in session.view.list(StorageClass) if is_local(each) and not is_host_class(each))
     return clone.CloneOptions(
         source=session.source,
         copy=session.copy,
         host=session.parameters.host,
         main_host=session.parameters.main_host,
-        own_classes=frozenset(each.metadata.name for each in session.view.list(StorageClass) if is_local(each)),
+        own_classes=frozenset(each.metadata.name for each in classes),
+        removed_host_paths=part.removed_host_paths if part else (),
     )
 
 
@@ -126,11 +139,18 @@ async def _wait_for_quiet(session: CloneSession) -> None:
     while busy := [
         each.name
         for each in unfinished_requests(session.view, session.source)
-        if each.status.committed and each.spec.type not in (CLONE, BACKUP)
+        if each.status.committed and each.spec.type not in (CLONE, BACKUP) and _changes_source(session, each)
     ]:
         if trio.current_time() >= deadline:
             raise Conflict(f"operation {busy[0]} is still changing namespace {session.source}: try again after it")
         await session.pause(f"waiting for operation {busy[0]}")
+
+
+def _changes_source(session: CloneSession, other: Operation) -> bool:
+    if not (part := session.parameters.part):
+        return True
+    changed = (Ref(each.kind, each.name) for each in other.status.uses or () if each.access == CHANGES)
+    return not part.members(boundaries_in(session.view, session.source)).isdisjoint(changed)
 
 
 async def _wait_for_first_backups(session: CloneSession) -> None:
@@ -174,7 +194,7 @@ def _own_namespace(session: CloneSession) -> Namespace | None:
     return namespace if is_recorded or is_generated_for(namespace.metadata.uid, operation.obj.metadata.uid) else None
 
 
-async def _create_namespace(session: CloneSession, options: clone.CloneOptions, hosts: dict[str, str]) -> None:
+async def _create_namespace(session: CloneSession, options: clone.CloneOptions, plan: clone.ClonePlan) -> None:
     deps, parameters, operation = session.deps, session.parameters, session.run.operation
     source = session.view.get(Namespace, "", session.source)
     if not session.run.state(_State).has_data:
@@ -189,7 +209,8 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
         operation=operation.name,
         created_at=namespace.metadata.creation_timestamp or to_seconds(deps.clock.now()),
         host=parameters.host,
-        hosts=hosts,
+        hosts=plan.hosts,
+        urls=plan.urls,
         from_backup=parameters.from_backup,
         at=parameters.at or None,
         preview=parameters.preview,

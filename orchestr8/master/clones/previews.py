@@ -1,4 +1,4 @@
-"""The leader's jobs that give each previewed branch a copy of the application's namespace, and release it there.
+"""The leader's jobs that give each previewed branch a copy of the application, and release it there.
 
     Waiting -> Cloning -> Waiting -> Releasing -> Ready or Failed -> Releasing, after a push
 
@@ -16,15 +16,20 @@ from functools import partial
 from msgspec.structs import replace
 
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.operation import SUCCEEDED, Operation
+from orchestr8.api.encoding import codec
+from orchestr8.api.operation import CLAIM, SUCCEEDED, Operation
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE
 from orchestr8.api.storage.volume import RESTORE_PENDING
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.boundary import APPLICATION, Scope
+from orchestr8.applications.calls import recorded_calls
+from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.applications.git_release import FollowRequest, without_options
 from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
+from orchestr8.master.clones.calls import describe_missing_calls
 from orchestr8.master.clones.host_names import first_own_host
 from orchestr8.master.clones.record import PreviewOf, find_copy
 from orchestr8.master.clones.request import CLONE, CloneParameters
@@ -37,12 +42,14 @@ from orchestr8.master.sources.branches import GitCheckout, combined_step, commit
 from orchestr8.master.sources.followed import is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import BranchPreview, Source
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.concealment import reveal
 from orchestr8.master.storage.snapshots.sources import volume_of_claim
 from orchestr8.store.view import View
 
 WAITING, CLONING, RELEASING, READY, FAILED = "Waiting", "Cloning", "Releasing", "Ready", "Failed"
 _SLUG_CHARS, _PREFIX_CHARS, _DIGEST_CHARS, _MESSAGE_CHARS = 30, 24, 6, 1_000
+_CLONES_IN_NAMESPACE = 2  # this leaves turns for production's releases
 
 
 def preview_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
@@ -108,7 +115,24 @@ def _with_outcome(view: View, source: Source, preview: BranchPreview) -> BranchP
         return preview
     if operation is not None and operation.status.phase == SUCCEEDED:
         return replace(preview, phase=WAITING if is_clone else READY, has_copy=has_copy)
-    return replace(preview, phase=FAILED, message=_failure(operation)[:_MESSAGE_CHARS], has_copy=has_copy)
+    message = _failure(operation)[:_MESSAGE_CHARS]
+    if not is_clone and operation is not None and operation.status.committed:  # its pods have run
+        calls = _copied_part(view, source).calls
+        if advice := describe_missing_calls(view, source.namespace, preview.namespace, source.name, calls):
+            message += f". Also, {advice}, and then run `orchestr8 delete namespace {preview.namespace}`"
+    return replace(preview, phase=FAILED, message=message, has_copy=has_copy)
+
+
+def _copied_part(view: View, source: Source) -> CopiedPart:
+    """A preview may be copied before the release that records new options has ended."""
+    assert source.application is not None
+    if source.application.has_new_options:
+        given = reveal(view, source.application.options, FollowRequest).release.application.calls
+        if given is not None:
+            return CopiedPart(source.name, given)
+    own = boundaries_in(view, source.namespace).of(Scope(APPLICATION, source.name)).workloads
+    stored = filter(None, (view.stored(kind, source.namespace, name) for kind, name in own))
+    return CopiedPart(source.name, recorded_calls(codec.to_builtins(each.obj) for each in stored))
 
 
 def _failure(operation: Operation | None) -> str:
@@ -130,16 +154,21 @@ def _next_phase(view: View, source: Source, preview: BranchPreview) -> str:
         return RELEASING
     namespace = view.get(Namespace, "", preview.namespace)
     is_terminating = namespace is not None and namespace.metadata.deletion_timestamp is not None
-    # One clone at a time leaves turns for production's releases.
-    is_busy = any(each.spec.type == CLONE for each in unfinished_requests(view, source.namespace))
+    clones = (each.spec.parameters for each in unfinished_requests(view, source.namespace) if each.spec.type == CLONE)
+    cloning = [each["preview"]["application"] for each in clones if each.get("preview")]
+    is_busy = source.name in cloning or len(cloning) >= _CLONES_IN_NAMESPACE
     has_original = followed.released is not None and is_deployed(view, source.namespace, source.name)
     is_possible = has_original and not is_terminating and not is_busy
-    return CLONING if is_possible and not _awaits_data(view, source.namespace) else ""
+    return CLONING if is_possible and not _awaits_data(view, source) else ""
 
 
-def _awaits_data(view: View, namespace: str) -> bool:
+def _awaits_data(view: View, source: Source) -> bool:
     """Return whether a claim's data is on its way from a backup or the trash. A clone would fail, or start empty."""
-    for claim in view.list(PersistentVolumeClaim, namespace):
+    namespace = source.namespace
+    members = _copied_part(view, source).members(boundaries_in(view, namespace))
+    for claim in (
+        each for each in view.list(PersistentVolumeClaim, namespace) if (CLAIM, each.metadata.name) in members
+    ):
         volume = volume_of_claim(view, namespace, claim.metadata.name)
         if isinstance(volume, str):
             if UNDELETE in claim.metadata.annotations:
@@ -155,7 +184,11 @@ def _start_clone(
     main_host = first_own_host(view, source.namespace, served_hosts(view, source.namespace, source.name))
     host = main_host and f"{preview_label(source, preview.branch)}.{main_host}"
     parameters = CloneParameters(
-        copy=preview.namespace, host=host, main_host=main_host, preview=PreviewOf(source.name, preview.branch)
+        copy=preview.namespace,
+        host=host,
+        main_host=main_host,
+        part=_copied_part(view, source),
+        preview=PreviewOf(source.name, preview.branch),
     )
     spec = operation_spec(CLONE, f"namespace/{preview.namespace}", parameters)
     operation = new_operation(deps, view, source.owner.identity, source.namespace, spec)

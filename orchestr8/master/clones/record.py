@@ -36,6 +36,7 @@ class NamespaceCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     created_at: dt.datetime
     host: str = ""
     hosts: dict[str, str] = {}  # by production's host name
+    urls: dict[str, str] = {}  # by application (applications/clone_urls.py)
     from_backup: bool = False
     at: dt.datetime | None = None
     is_complete: bool = False

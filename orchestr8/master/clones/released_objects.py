@@ -14,4 +14,4 @@ def adjust_for_copy(view: View, namespace: str, objects: list[Document]) -> list
     Pass a workload together with its Secrets, whose variables get the copy's host names.
     """
     copy = find_copy(view, namespace)
-    return objects if copy is None else confine_released(objects, copy.source, copy.name, copy.hosts)
+    return objects if copy is None else confine_released(objects, copy.source, copy.name, copy.hosts, copy.urls)

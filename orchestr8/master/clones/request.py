@@ -8,6 +8,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import PointInTime
+from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import check
@@ -33,8 +34,12 @@ class NamespaceCloneRequest(msgspec.Struct, frozen=True, kw_only=True, rename="c
 
 
 class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
-    """Only the leader sets these fields. ``main_host`` is production's host name that ``host`` replaces."""
+    """Only the leader sets these fields. ``main_host`` is production's host name that ``host`` replaces.
 
+    Without a ``part``, the whole namespace is copied.
+    """
+
+    part: CopiedPart | msgspec.UnsetType = msgspec.UNSET
     preview: PreviewOf | None = None
     main_host: str = ""
     rehearsal: str | msgspec.UnsetType = msgspec.UNSET
@@ -46,7 +51,7 @@ def to_delete_namespace(name: str) -> Attributes:
 
 
 def describe_needed_role(action: str) -> str:
-    return f"{action} needs a role such as cluster-admin, because it copies the namespace and its data into a new one"
+    return f"{action} needs a role such as cluster-admin, because it copies objects and data into a new namespace"
 
 
 def check_may_clone(view: View, user: Identity, source: str, copy: str = "", action: str = "a clone") -> None:

@@ -24,6 +24,7 @@ from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.boundary import APPLICATION, HIDDEN_PROJECT, Boundaries, Boundary, Ref, Scope
+from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import DATABASE_LABEL, DatabaseRequest, claim_name
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS
@@ -173,8 +174,13 @@ def declare_clone(view: View, operation: Operation) -> Iterator[Use]:
     from_backup = operation.spec.parameters.get("fromBackup")
     yield Use("NamespaceCopy", operation.spec.target, CHANGES)
     if not (status.committed and (from_backup or status.state.get("has_data"))):
-        yield from (Use(each.kind, each.metadata.name, NEEDS) for each in scope.all_workloads)
-        yield from scope.claims(() if from_backup else scope.claim_names(), NEEDS)
+        copied = {Ref(each.kind, each.metadata.name) for each in scope.all_workloads}
+        copied.update(Ref(CLAIM, name) for name in scope.claim_names())
+        with suppress(msgspec.ValidationError):  # the clone of a whole namespace has no part
+            part = msgspec.convert(operation.spec.parameters.get("part"), CopiedPart)
+            copied &= part.members(boundaries_in(view, operation.namespace))
+        yield from (Use(kind, name, NEEDS) for kind, name in sorted(copied) if kind != CLAIM)
+        yield from scope.claims(() if from_backup else [name for kind, name in copied if kind == CLAIM], NEEDS)
 
 
 def declare_drain(view: View, operation: Operation) -> Iterator[Use]:

@@ -143,7 +143,7 @@ class CommitRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BranchPreview(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The copy of the application's namespace for one branch, and its last operation (master/clones/previews.py)."""
+    """The copy of the application for one branch, and its last operation (master/clones/previews.py)."""
 
     branch: str
     namespace: str

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 
@@ -62,6 +63,11 @@ def production(cluster, ingress, space, tmp_path):
 
 def test_copies_have_the_data_and_cannot_touch_production(cluster, space, production, request):
     here, repository, webhook = production
+    zone = {"name": "zone", "hostPath": {"path": "/etc/localtime"}}
+    mounts = [{"name": "zone", "mountPath": "/zone", "readOnly": True}]
+    pod = {"volumes": [zone], "containers": [{"name": "shop", "volumeMounts": mounts}]}
+    here.run("patch", "deploy/shop", "-p", json.dumps({"spec": {"template": {"spec": pod}}}))
+    here.run("rollout", "status", "deploy/shop")
     here.run("source", "sync", "shop")
     assert here.shell("-Atc", "select count(*) from migrations") == "2"
     _check_clone(cluster, space, here)
@@ -90,6 +96,10 @@ def _page(cluster, host):
     return node.run(["curl", "-sk", "--resolve", f"{host}:443:{node.ip}", f"https://{host}/"], check=False).stdout
 
 
+def _own_address(copy):
+    return copy.run("exec", "deploy/shop", "--", "sh", "-c", "echo $ORCHESTR8_COPY_HOST $ORCHESTR8_COPY_URL").split()
+
+
 def _check_clone(cluster, space, here):
     def reachable():
         tries = "".join(
@@ -111,6 +121,7 @@ def _check_clone(cluster, space, here):
     assert _notes(there) == "a" and copy.get("CronJob", "mail")["spec"]["suspend"]
     there.shell("-c", "insert into notes values ('only in the copy')")
     assert _notes(here) == "a"
+    assert _own_address(there) == ["test.lab", "https://test.lab"]
     until("the copy is served", lambda: _page(cluster, "test.lab"), holds=lambda page: page == "main")
 
     targets = [("db", 5432), (space.address("shop"), 8080), *((each.ip, 443) for each in cluster.workers)]
@@ -154,10 +165,15 @@ def _check_preview(cluster, space, here, repository, webhook):
         until(f"it serves {page}", lambda: _page(cluster, found["host"]), holds=lambda text: text == page)
         return found
 
+    space.create(deployment("neighbour", replicas=1))
+    here.run("create", "secret", "generic", "neighbour", "--from-literal=KEY=private")
     repository.git("checkout", "-qb", _BRANCH)
     preview = push("first", "insert into notes values ('migrated')")
     assert preview["branch"] == _BRANCH and re.fullmatch(rf"feature-b-gr-e-\w{{6}}\.{_HOST}", preview["host"])
-    there = Databases(cluster, Space(cluster.api, preview["namespace"]))
+    there = Databases(cluster, copy := Space(cluster.api, preview["namespace"]))
+    assert {each["metadata"]["name"] for each in copy.objects("Deployment")} == {"shop", "db"}
+    assert "neighbour" not in {each["metadata"]["name"] for each in copy.objects("Secret")}
+    assert _own_address(there) == [preview["host"], f"https://{preview['host']}"]
     repository.git("branch", "feature/0-over-the-limit")
     push("second", "insert into notes values ('next')")
     assert _notes(there) == "a,b,migrated,next"

@@ -25,7 +25,7 @@ _SEEDS = (
     b'"volumes":[{"path":"/a/../b","size":"1.5e9","storageClass":"a"}]',
     b'"workers":[{"name":"a","command":["b"],"replicas":2}]',
     b'"cronJobs":[{"name":"a","schedule":"*/5 * * * *"}]',
-    b'"releaseCommand":"a","rehearsePaths":["/a?b"],"updates":{"everySeconds":60}',
+    b'"releaseCommand":"a","rehearsePaths":["/a?b"],"calls":["app/a"],"updates":{"everySeconds":60}',
 )
 
 

@@ -12,46 +12,17 @@ from click.testing import CliRunner
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
-from orchestr8.applications.git_release import FollowRequest, GitLocation
-from orchestr8.applications.objects import DeployOptions
-from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.deps import CommandDeps
 from orchestr8.cli.hosts.setup import restored_cluster
 from orchestr8.cli.options.cluster import with_cluster
-from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.owners import new_owner
 from orchestr8.master.clones.record import all_copies
 from orchestr8.master.sources import record
-from orchestr8.master.sources.spec import SourceSpec
 from orchestr8.master.state.batches import put
-from orchestr8.master.state.concealment import conceal
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.store.command import Txn
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
+from tests.simulation.procedures.previews import follow_with_preview
 from tests.support.cli.lockstep import LockstepClock
-
-URL = "https://git.example.org/shop.git"
-
-
-async def follow_with_preview(cluster):
-    """Store the source as `deploy URL --previews` leaves it. The simulation has neither git nor builds."""
-    deps, view = cluster.world.api()[0], cluster.view
-    release = ReleaseRequest(application=DeployOptions(name="shop", namespace="default", image=""))
-    released = record.CommitRelease(commit="a" * 40, operation="first", generation=0, started_at=deps.clock.now())
-    source = record.Source(
-        namespace="default",
-        name="shop",
-        id="source",
-        spec=SourceSpec(url=URL),
-        owner=new_owner(Identity("admin", ("system:masters",)), view, deps.clock.now()),
-        webhook_digest="",
-        application=record.FollowedApplication(
-            options=conceal(view, FollowRequest(location=GitLocation(url=URL), release=release), "nonce"),
-            released=released,
-            branches={"cart": "b" * 40},
-        ),
-    )
-    await deps.store.propose(record.write(view, source, "record"))
 
 
 async def lose_all_volumes(cluster):

@@ -8,9 +8,12 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from orchestr8.api.application import WorkerSpec
 from orchestr8.applications.clone import SKIP, CloneOptions, build_policy, copy_namespace, plan_clone
+from orchestr8.applications.edited_objects import follower_object
+from orchestr8.applications.followers import is_up_to_date
 from orchestr8.applications.hosts import HostChange, ingress_hosts, redirected_hosts, updated_ingress
-from orchestr8.applications.objects import https_ingress
+from orchestr8.applications.objects import DeployOptions, application_objects, https_ingress
 from orchestr8.errors import BadRequest
 
 OPTIONS = CloneOptions(source="shop", copy="test", host="test.org", own_classes=frozenset({"disk", "local"}))
@@ -168,3 +171,69 @@ def test_redirect_stays_within_the_copy():
         ["test.org", "shop-org.test.org"],
         ["shop-org.test.org"],
     )
+
+
+def mounting(path, *read_only):
+    """Return a Deployment with a container for each of these settings of ``readOnly``."""
+    containers = [
+        {"name": f"c{index}", "volumeMounts": [{"name": "v", "mountPath": "/m", "readOnly": each}]}
+        for index, each in enumerate(read_only)
+    ]
+    volumes = [{"name": "v", "hostPath": {"path": path}}]
+    return obj("Deployment", spec=workload(containers=containers[:1], initContainers=containers[1:], volumes=volumes))
+
+
+@pytest.mark.parametrize("path", ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo/UTC", "/etc/ssl/certs/"])
+def test_copy_runs_without_read_only_system_files(path):
+    plan = plan_clone([mounting(path, True, True)], OPTIONS)
+    pod = plan.objects[0]["spec"]["template"]["spec"]
+    assert (pod["volumes"], pod["containers"][0]["volumeMounts"], pod["initContainers"][0]["volumeMounts"]) == (
+        [],
+        [],
+        [],
+    )
+    assert plan.notes == [f"deployment/a runs without the node's {path} in the copy"]
+
+
+@pytest.mark.parametrize(
+    ("path", "read_only"),
+    [
+        *((each, [True]) for each in ("/run/podman/podman.sock", "/srv/blog", "/", "/etc", "/etc/ssl/private")),
+        *((each, [True]) for each in ("/etc/localtime.d", "/etc/ssl/certs/../private")),
+        ("/etc/localtime", [False]),
+        ("/etc/localtime", [True, False]),
+    ],
+)
+def test_every_other_mount_of_the_node_is_refused(path, read_only):
+    with pytest.raises(BadRequest, match="cannot be copied safely: it uses hostPath"):
+        copied(mounting(path, *read_only))
+
+
+def test_each_application_gets_its_own_host_name_and_url():
+    def variables(objects, options):
+        plan = plan_clone(objects, options)
+        pods = {each["metadata"]["name"]: each["spec"] for each in plan.objects if each["kind"] == "Deployment"}
+        found = {name: each["template"]["spec"]["containers"][0].get("env", ()) for name, each in pods.items()}
+        return plan.objects, {name: [(each["name"], each["value"]) for each in env] for name, env in found.items()}
+
+    def both(host, url):
+        return [("ORCHESTR8_COPY_HOST", host), ("ORCHESTR8_COPY_URL", url)]
+
+    sites = {"shop": "shop.org", "blog": "blog.shop.org", "api": ""}
+    objects = [
+        each
+        for name, host in sites.items()
+        for each in application_objects(DeployOptions(name=name, image="a", port=80, host=host))
+    ]
+    objects.append(follower_object(WorkerSpec("mail", ("send",)), objects[0], None))
+    first, found = variables(objects, OPTIONS)
+    assert found == {
+        "shop": both("test.org", "https://test.org"),
+        "mail": both("test.org", "https://test.org"),
+        "blog": both("blog.test.org", "https://blog.test.org"),
+        "api": both("api.test.svc", "http://api.test.svc:80"),
+    }
+    by_name = {each["metadata"]["name"]: each for each in first if each["kind"] == "Deployment"}
+    assert is_up_to_date(by_name["mail"], by_name["shop"])
+    _, found = variables(first, CloneOptions(source="test", copy="second"))
+    assert found["shop"] == found["mail"] == both("shop.second.svc", "http://shop.second.svc:80")

@@ -13,7 +13,7 @@ from orchestr8.errors import BadRequest
 
 def release(text):
     objects = convert(load_pasted("shop", text, "URL=https://shop.test"), NO_BIND_SOURCES).objects
-    confined = confine_released(objects, "shop", "copy", {"shop.test": "copy.test"})
+    confined = confine_released(objects, "shop", "copy", {"shop.test": "copy.test"}, {"shop": "https://copy.test"})
     return {f"{each['kind']}/{each['metadata']['name']}": each for each in confined}
 
 
@@ -26,7 +26,12 @@ def test_project_takes_no_port_or_host_name_and_opens_no_traffic():
     assert {objects[f"Service/web-{each}"]["spec"]["type"] for each in ("published", "node-ports")} == {"ClusterIP"}
     assert "egress" not in objects["NetworkPolicy/job"]["spec"]
     assert base64.b64decode(objects["Secret/web-env-file"]["data"]["URL"]) == b"https://copy.test"
-    assert objects["Job/job"]["spec"]["template"]["spec"]["containers"][0]["env"][0]["value"] == "https://copy.test"
+    env = objects["Job/job"]["spec"]["template"]["spec"]["containers"][0]["env"]
+    assert {each["name"]: each["value"] for each in env} == {
+        "URL": "https://copy.test",
+        "ORCHESTR8_COPY_HOST": "copy.test",
+        "ORCHESTR8_COPY_URL": "https://copy.test",
+    }
     assert objects["PersistentVolumeClaim/web-data"]["metadata"]["annotations"][backup_policy.ENABLED] == "false"
 
 

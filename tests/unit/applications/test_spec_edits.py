@@ -37,6 +37,8 @@ def test_the_definition_is_valid():
         ({"hosts": ["a.test\n."], "port": 80}, "hosts"),
         ({"rehearsePaths": list(map(str, range(2_001)))}, "rehearsePaths"),
         ({"source": GIT | {"build": {"secrets": ["a"] * 2_001}}}, "source.build.secrets"),
+        ({"calls": ["api"]}, "calls"),
+        ({"calls": ["secret/api"]}, "calls"),
         ({"redirects": ["a.test"]}, "hosts"),
         ({"env": {"A B": ""}}, "env[A B]"),
         ({"volumes": [{"path": "/a"}, {"path": "/b"}]}, "volumes"),

@@ -116,6 +116,12 @@ Examples:
 @click.option("--rehearse/--no-rehearse", default=None, help="Try each release in a copy with the data first.")
 @click.option("--rehearse-path", multiple=True, metavar="URLPATH", help="Also request this page in a rehearsal.")
 @click.option("--ignore-rehearsal", is_flag=True, help="Roll out this release even if its rehearsal fails.")
+@click.option(
+    "--calls",
+    multiple=True,
+    metavar="KIND/NAME",
+    help="Also copy this neighbour, such as app/api, into rehearsals and previews; '' clears the list.",
+)
 @click.option("--again", is_flag=True, help="Release this version even if it was rolled back, or has failed.")
 @click.option("--image", metavar="IMAGE", callback=not_empty, help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
@@ -156,7 +162,7 @@ Examples:
     "--previews",
     multiple=True,
     metavar="PATTERN",
-    help="With a URL, run each matching branch in a copy of the namespace.",
+    help="With a URL, run each matching branch in a copy of the application.",
 )
 @click.option(
     "--max-previews",
@@ -193,6 +199,7 @@ def deploy(
     rehearse: bool | None,
     rehearse_path: tuple[str, ...],
     ignore_rehearsal: bool,
+    calls: tuple[str, ...],
     again: bool,
     image: str | None,
     dockerfile: str | None,
@@ -247,6 +254,7 @@ def deploy(
                 health_path=health_path or "",
                 rehearse=True if rehearse is None and any(rehearse_path) else rehearse,
                 rehearse_paths=parse_list(rehearse_path),
+                calls=parse_list(calls),
             ),
             release_command=release_command and release_command.strip(),
             ignore_rehearsal=ignore_rehearsal,

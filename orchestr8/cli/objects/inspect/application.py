@@ -27,6 +27,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Last good": _release_lines(status.last_good_release),
         "Migration": [spec.release_command],
         "Rehearsal": ["before each release", *spec.rehearse_paths] if spec.rehearse else (),
+        "Calls": spec.calls,
         "Workloads": (f"{each}  {commands.get(each, '')}".strip() for each in status.workloads),
         "Variables": [", ".join([*spec.env, *spec.databases]), *(f"from secret/{each}" for each in spec.env_from)],
         "Volumes": (f"{each.path} {each.size}".strip() for each in spec.volumes),

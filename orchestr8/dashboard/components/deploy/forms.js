@@ -38,7 +38,7 @@ export async function gitForm(page) {
     field("Build stage", target, "Optional. The default is the Dockerfile's last stage."),
     field("Build arguments", args, "One NAME=value per line. They can be read from the image."),
     field("Build secrets", secrets, "One id=NAME,secret=SECRET,key=KEY per line. The key defaults to the ID."),
-    field("Previews", previews, "Optional. Each matching branch runs in a copy of the namespace, with its data."),
+    field("Previews", previews, "Optional. Each matching branch runs in a copy of the application, with its data."),
   ];
   const given = (input) => trimmed(input) || null;
   const parsed = (input, parse) => (trimmed(input) ? parse(input) : null);

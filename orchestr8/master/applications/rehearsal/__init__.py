@@ -1,1 +1,1 @@
-"""Try a release in a copy of its namespace. See docs/development/design/releases.md."""
+"""Try a release in a copy of its application. See docs/development/design/releases.md."""

@@ -10,13 +10,15 @@ import trio
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.applications.clone import CloneOptions, confine_released, plan_clone
+from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey, Removal, object_key
 from orchestr8.applications.update import CLAIM
 from orchestr8.manifests.export import with_assigned
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.writing import remove_objects
-from orchestr8.master.clones.record import all_copies
+from orchestr8.master.clones.calls import describe_missing_calls
+from orchestr8.master.clones.record import all_copies, find_copy
 from orchestr8.master.clones.removal import SYSTEM_USER, delete_copy
 from orchestr8.master.clones.request import CLONE, CloneParameters
 from orchestr8.master.operations.objects import find_operation
@@ -30,8 +32,9 @@ _START_SECONDS, _REMOVAL_SECONDS = 60.0, 60.0
 class CopySession(ReleaseSession):
     """A release's session in its copy. Each attempt has a new copy, because an earlier one may have been migrated."""
 
-    def __init__(self, production: ReleaseSession) -> None:
+    def __init__(self, production: ReleaseSession, part: CopiedPart) -> None:
         super().__init__(production.run)
+        self.part = part
         self._source = production.namespace
         self._prefix = f"{production.namespace[:40]}-rehearsal-"
         self.namespace = self._prefix + self.deps.names.suffix()
@@ -49,18 +52,29 @@ class CopySession(ReleaseSession):
                 for each in self.view.list(Namespace)
             ):
                 await self.pause("waiting for the removal of an earlier copy")
-        parameters = CloneParameters(copy=self.namespace, rehearsal=release, images=images, wait_seconds=_START_SECONDS)
+        parameters = CloneParameters(
+            copy=self.namespace, part=self.part, rehearsal=release, images=images, wait_seconds=_START_SECONDS
+        )
         name = await start_child(self.run, operation_spec(CLONE, f"namespace/{self.namespace}", parameters))
         await self.deps.store.read_barrier()
         while (clone := find_operation(self.view, self._source, name)) is not None and not clone.is_finished:
-            await self.pause(clone.status.step or "copying the namespace")
+            await self.pause(clone.status.step or "copying the application")
         if clone is None or clone.status.phase != SUCCEEDED:
             raise OperationFailed(clone.status.message if clone else f"operation {name} was deleted")
 
     def confine(self, documents: list[Document]) -> list[Document]:
         """Return the copies of production's objects. Raises BadRequest if one could affect production."""
-        copies = plan_clone(documents, CloneOptions(source=self._source, copy=self.namespace)).objects
-        return confine_released(copies, self._source, self.namespace, {})
+        options = CloneOptions(
+            source=self._source, copy=self.namespace, removed_host_paths=self.part.removed_host_paths
+        )
+        record = find_copy(self.view, self.namespace)
+        urls = record.urls if record is not None else {}
+        return confine_released(plan_clone(documents, options).objects, self._source, self.namespace, {}, urls)
+
+    def describe_missing_calls(self) -> str:
+        if find_copy(self.view, self.namespace) is None:
+            return ""
+        return describe_missing_calls(self.view, self._source, self.namespace, self.name, self.part.calls)
 
     async def put(self, documents: list[Document]) -> None:
         for each in self.confine(documents):

@@ -36,7 +36,7 @@ _HEADERS = {"User-Agent": "orchestr8-rehearsal", "Accept": "*/*", "X-Forwarded-P
 
 
 class PageClient:
-    """Routes each page as production's Ingresses do. A plan without a main workload may affect every site."""
+    """Routes each page as production's Ingresses do. A plan without a main workload may affect every copied site."""
 
     def __init__(self, production: ReleaseSession, copy: ReleaseSession, plan: ReleasePlan) -> None:
         self._production, self._copy = production, copy
@@ -47,8 +47,10 @@ class PageClient:
             for path in (rule.http.paths if rule.http else ())
             if rule.host and "*" not in rule.host and path.backend.service
         }
-        own = (plan.main, ingress_name(production.name))
-        self.hosts = [*{page.host: None for page, to in self._routes.items() if to.name in own or not plan.main}]
+        own: tuple[str, ...] = (plan.main, ingress_name(production.name))
+        if not plan.main:
+            own = tuple(each.metadata.name for each in copy.view.list(Service, copy.namespace))
+        self.hosts = [*{page.host: None for page, to in self._routes.items() if to.name in own}]
         if not self.hosts:
             self.hosts = ["localhost"]
             self._routes[SitePage("localhost", "/")] = IngressServiceBackend(name=plan.main)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 
 import trio
 
@@ -10,13 +11,13 @@ from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.operation import NOTE, REHEARSAL_FAILED, REHEARSAL_IMPOSSIBLE, WARNING
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.clone import SKIP, is_skipped
+from orchestr8.applications.clone import SKIP, UnsafeCopy, is_skipped
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import PAGE_PATH, main_container
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, images_of, object_key
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
-from orchestr8.applications.rehearsed_pages import NO_RESPONSE, PageResults, SitePage, compare_pages
+from orchestr8.applications.rehearsed_pages import NO_RESPONSE, PageResults, SitePage, compare_pages, is_failure
 from orchestr8.applications.rollback import health_path_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command
@@ -24,6 +25,7 @@ from orchestr8.master.applications.last_served import has_served
 from orchestr8.master.applications.pods import find_workload, newest_pods
 from orchestr8.master.applications.rehearsal.copy import CopySession
 from orchestr8.master.applications.rehearsal.pages import PageClient
+from orchestr8.master.applications.rehearsal.part import choose_part
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.updates import is_from_registry
 from orchestr8.master.applications.validation import CheckedPlan
@@ -35,6 +37,10 @@ from orchestr8.problems import CrashLog
 _OLD_SECONDS, _NEW_SECONDS = 5.0, 15.0  # they differ, so that a page that is merely slow gets no verdict
 _REQUESTS, _REPORTED_MAX, _LOG_LINES = 100, 5, 20
 _CRASH_REPORT_SECONDS, _RESTART_SECONDS = 1.0, 20.0
+
+
+class _UnsafeOldVersion(OperationFailed):
+    """Only the version that runs prevents the copy."""
 
 
 def _is_update(session: ReleaseSession, checked: CheckedPlan) -> bool:
@@ -95,6 +101,10 @@ async def rehearse(session: ReleaseSession, checked: CheckedPlan, *, runs_comman
                 else " and deploy with --rehearse again"
             )
             hint = f"fix that{repeat}, or deploy this release anyway with --ignore-rehearsal"
+            if isinstance(error, _UnsafeOldVersion):
+                hint = "the new version can be copied, so deploy it once with --ignore-rehearsal"
+            elif not rehearsal.lacks_room() and (advice := rehearsal.describe_missing_calls()):
+                hint += f". Also, {advice}"
             raise OperationFailed(f"{message}. Production is unchanged", hint, reason) from error
         session.warn(f"{message}. The release continues because of --ignore-rehearsal")
     return reason == REHEARSAL_FAILED and await rehearsal.breaks_old_version()
@@ -105,8 +115,9 @@ class _Rehearsal:
         self._production = production
         self._checked = checked
         self._plan = checked.plan
-        self._copy = CopySession(production)
-        self._client = PageClient(production, self._copy, checked.plan)
+        self._copy = CopySession(
+            production, choose_part(production.view, production.namespace, production.name, checked)
+        )
         self._changed = [each.key for each in self._plan.workloads if checked.changes_pods(each.key)]
         self._waiter = WorkloadWaiter(self._copy, self._plan.workloads, self._changed)
         self._old = PageResults()
@@ -114,6 +125,23 @@ class _Rehearsal:
         self._ignored = set[ObjectKey]()
         self._outage_seconds, self.migration_note = 0.0, ""
         self._old_images = dict(self._find_running_digests())
+
+    @cached_property
+    def _client(self) -> PageClient:
+        """It needs the copy's Services."""
+        return PageClient(self._production, self._copy, self._plan)
+
+    def describe_missing_calls(self) -> str:
+        return self._copy.describe_missing_calls()
+
+    def _check_old_version_is_safe(self) -> None:
+        """The usual advice, to remove what is unsafe, is of no use if this release does just that."""
+        servers = [each for key, each in self._plan.live.items() if key[0] in WORKLOAD_KINDS and key[0] != "Job"]
+        try:
+            self._copy.confine(servers)
+        except UnsafeCopy as error:
+            self._copy.confine([each for key, each in self._checked.results.items() if key[0] in WORKLOAD_KINDS])
+            raise _UnsafeOldVersion(f"it begins with the running version, and {error.problem}") from error
 
     def _find_running_digests(self) -> Iterator[tuple[str, str]]:
         """In the copy, a tag that both versions have could give the new image to the old release."""
@@ -134,8 +162,11 @@ class _Rehearsal:
         production = self._production
         if plan.main and is_skipped(self._checked.results[plan.main_key]):
             raise OperationFailed(f"{plan.main} has the annotation {SKIP}")
+        self._check_old_version_is_safe()
         copy.run.print(NOTE, f"Rehearsing the release in a copy, {copy.namespace}")
         await copy.create(self._old_images)
+        if removed := copy.part.removed_host_paths:
+            copy.run.print(NOTE, f"The old release runs there without {', '.join(removed)}, which the new one removes.")
         copy.start_timeout()
         for each in copy.view.list(Deployment, production.namespace):
             key = ("Deployment", each.metadata.name)
@@ -160,6 +191,8 @@ class _Rehearsal:
         copy.run.print(NOTE if old.working else WARNING, f"The old release serves {counts}.")
         for page in [each for each in old.statuses if each not in old.working][:_REPORTED_MAX]:
             copy.print(NOTE, f"Ignoring {page.path}, which already fails: {old.statuses[page] or 'no response'}")
+        if any(map(is_failure, old.statuses.values())) and (advice := copy.describe_missing_calls()):
+            copy.warn(f"some pages fail already, and {advice}")
 
     async def try_new_version(self, *, runs_command: bool, stops_pods: bool) -> None:
         copy = self._copy

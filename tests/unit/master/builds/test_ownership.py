@@ -25,8 +25,15 @@ async def test_copy_of_a_namespace_gets_only_that_namespaces_images(api):
         await build(api, namespace, f"localhost/{namespace}/web:1")
     assert not names(api, "copy")
     for _ in range(2):
-        await share_with_copy(api.deps, "shop", "copy")
+        await share_with_copy(api.deps, "shop", "copy", ())
         assert names(api, "copy") == names(api, "shop") == ["localhost/shop/web:1"]
+
+
+async def test_preview_does_not_get_a_neighbours_images(api):
+    for name in ("web:1", "blog:1", "blog:2"):
+        await build(api, "shop", f"localhost/shop/{name}")
+    await share_with_copy(api.deps, "shop", "copy", {"localhost/shop/blog"})
+    assert names(api, "copy") == ["localhost/shop/web:1"]
 
 
 async def test_only_a_shared_build_of_the_same_name_is_inherited(api):
