@@ -26,6 +26,7 @@ COPIES_PARAMETER = "copies"  # of a StorageClass with the disk provisioner: "1" 
 REPLICATION_FEATURE = "ReplicatedVolumes"  # in a node's declaredFeatures: it has DRBD 8.4 and its tools
 REPLICATION, STATUS, REPORTS = (f"orchestr8.io/replication{suffix}" for suffix in ("", "-status", "-reports"))
 REPLICATION_FINALIZER = "orchestr8.io/replication"  # keeps a volume until its nodes have stopped replicating it
+ENDED_BY_DELETION = "orchestr8.io/was-replicated"  # on a deleted volume, whose record ends before its data is trashed
 FIRST_PORT, COPIES_PER_NODE = 7500, 256  # a copy listens on FIRST_PORT plus its slot
 SECRET_NAMESPACE, SECRET_KEY = "kube-system", "key"
 
@@ -209,6 +210,12 @@ def secret_name(volume_name: str) -> str:
 def read_replication(volume: PersistentVolume) -> Replication | None:
     """Return the volume's record, or None if it has none. A damaged record is recovered from the volume's node."""
     return _decode(volume, REPLICATION, Replication)
+
+
+def was_replicated(volume: PersistentVolume) -> bool:
+    """Return whether the volume is replicated, or was until its deletion."""
+    record = read_replication(volume)
+    return ENDED_BY_DELETION in volume.metadata.annotations or (record is not None and record.stage != "Removing")
 
 
 def read_status(volume: PersistentVolume) -> ReplicationStatus | None:

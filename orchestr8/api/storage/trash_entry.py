@@ -9,9 +9,11 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.events import PurgedData
 from orchestr8.api.storage.backup_status import BACKUP_STATUS, VolumeBackupStatus, describe_doubt, read_backup_status
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
+from orchestr8.api.storage.replication import REPLICATION_FEATURE, was_replicated
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
 DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
@@ -25,7 +27,7 @@ class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The volume that data belonged to, and the ``reason`` why it left: one of the above, or volume.DISCARDED.
 
     A volume that returns from the trash inherits ``earlier_uids`` and ``backups``. Earlier releases record neither
-    these nor ``namespace_uid``.
+    these, nor ``namespace_uid``, nor whether the volume ``was_replicated``.
     """
 
     volume: str
@@ -40,6 +42,7 @@ class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     backup_doubt: str = ""  # completes a sentence about that backup
     earlier_uids: tuple[str, ...] = ()
     backups: VolumeBackupStatus | None = None
+    was_replicated: bool = False
 
 
 class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -70,6 +73,11 @@ def inherited_annotations(origin: TrashOrigin) -> dict[str, str]:
     return {key: value for key, value in annotations.items() if value}
 
 
+def regains_replication(origin: TrashOrigin, node: Node) -> bool:
+    """Return whether deleted data gets its second copy back. Without DRBD on its node, no pod could use it then."""
+    return origin.reason == DELETED and origin.was_replicated and REPLICATION_FEATURE in node.status.declared_features
+
+
 def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
     claim, backups = volume.spec.claim_ref, read_backup_status(volume)
     is_sound = backups.last is not None and not backups.last.changed and not describe_doubt(backups)
@@ -86,4 +94,5 @@ def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
         backup_doubt=describe_doubt(backups),
         earlier_uids=earlier_uids(volume)[:_EARLIER_UIDS_MAX],
         backups=VolumeBackupStatus(target=backups.target, last=backups.last) if is_sound else None,
+        was_replicated=was_replicated(volume),
     )

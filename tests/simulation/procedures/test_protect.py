@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import asynccontextmanager
 
@@ -9,9 +10,11 @@ import pytest
 import trio
 
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.replication import REPLICATION_FEATURE, read_replication
+from orchestr8.api.storage.replication import REPLICATION_FEATURE, REPORTS, read_replication
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from tests.fakes.volumes import _NoReplicas
+from tests.simulation.procedures import projects
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.storage import _Volumes
 
@@ -46,6 +49,54 @@ async def deploy_writer(cluster, name, on_term=""):
     await cluster.run(f"deploy --image {image} --volume /data:64Mi --storage-class local")
     await cluster.wait_for("the application writes", lambda: len(cluster.storage.writes) > count)
     return f"{name}-data"
+
+
+async def finish_deletion(cluster, claim):
+    """Delete a claim that no pod uses. The hosts never report on a copy, so do that for them."""
+    volume = cluster.storage.volume(claim).metadata.name
+    await cluster.run(f"delete pvc {claim} --wait=false")
+
+    def find():
+        return cluster.view.get(PersistentVolume, "", volume)
+
+    record = await cluster.wait_for(
+        "replication ends", lambda: (r := read_replication(find())).stage == "Removing" and r
+    )
+    report = {record.primary: {"epoch": record.epoch, "disk": "Missing"}}
+    await cluster.run(f"annotate pv {volume} --overwrite '{REPORTS}={json.dumps(report)}'")
+    await cluster.wait_for("the data is in the trash", lambda: find() is None)
+
+
+@pytest.mark.parametrize("way", ["revert", "restore", "rewind"])
+async def test_deleted_claim_returns_with_its_replication(start_cluster, way):
+    async with start_cluster() as cluster:
+        for name in ("shop", "blog"):
+            image = cluster.push(f"registry.test/{name}:1", "echo start >> /data/log; trap 'exit 0' TERM; serve")
+            await cluster.run(f"deploy --image {image} --volume /data:64Mi --storage-class disk")
+            await cluster.run(f"scale deploy/{name} --replicas 0 --wait")
+        await cluster.run("volume protect shop-data --yes --no-wait")
+        await cluster.wait_for("it is protected", lambda: read_replication(cluster.storage.volume("shop-data")))
+        await trio.sleep(5)
+        at = cluster.world.clock.now().isoformat(timespec="seconds")
+        await trio.sleep(5)
+        await finish_deletion(cluster, "shop-data")
+        await cluster.run("delete pvc blog-data")
+        await cluster.wait_for("no volume is left", lambda: not cluster.view.list(PersistentVolume))
+        for name in ("shop", "blog"):
+            claim = f"{name}-data"
+            if way == "restore":
+                await cluster.apply(projects.CLAIM | {"metadata": {"name": claim}})
+                items = json.loads(await cluster.run("volume list --deleted -o json"))["items"]
+                (entry,) = (each["entry"]["id"] for each in items if each["entry"]["origin"]["claim"] == claim)
+                await cluster.run(f"volume restore {claim} --from {entry} --yes")
+            else:
+                await cluster.run(
+                    f"revert pvc/{claim} --yes" if way == "revert" else f"rollback app/{name} --at {at} --yes"
+                )
+            await cluster.run(f"wait pvc/{claim} --for jsonpath={{.status.phase}}=Bound")
+            assert (read_replication(cluster.storage.volume(claim)) is not None) == (name == "shop")
+        if way == "revert":
+            assert "has already been restored with its data" in await cluster.run("revert pvc/shop-data --yes")
 
 
 async def interrupt_conversion(cluster, claim):

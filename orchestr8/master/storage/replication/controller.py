@@ -15,13 +15,19 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.machinery import durations
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.meta import ObjectMeta, owner_reference, without_finalizer
+from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata, without_finalizer
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, is_mount_pod
 from orchestr8.api.storage import replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.replication import Replication, ReplicationStatus, read_replication, read_reports
+from orchestr8.api.storage.replication import (
+    ENDED_BY_DELETION,
+    Replication,
+    ReplicationStatus,
+    read_replication,
+    read_reports,
+)
 from orchestr8.api.storage.trash_messages import UNDELETE_ENTRY
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers import Moment
@@ -53,6 +59,9 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     record = read_replication(volume)
     if record is None:
         return _update(volume, _without_record(view, volume))
+    if _is_released(volume) and record.stage != "Removing" and ENDED_BY_DELETION not in volume.metadata.annotations:
+        annotations = {**volume.metadata.annotations, ENDED_BY_DELETION: "true"}
+        return _update(volume, with_metadata(volume, annotations=annotations))
     if record.stage == "New":
         return _update(volume, _started(view, volume, record))
     if (ended := _ended(view, volume, record)) is not None:

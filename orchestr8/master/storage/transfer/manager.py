@@ -71,12 +71,13 @@ class ReplacementState(msgspec.Struct, frozen=True, rename="camel"):
     storage_class: str
     source: Any
     old_copy: str = ""
+    replicates: bool = False
 
     def destination(self, view: View) -> Destination:
         node, storage_class = view.get(Node, "", self.node), view.get(StorageClass, "", self.storage_class)
         if node is None or (self.storage_class and storage_class is None):
             raise Conflict(f"node {self.node} or the storage class was removed during the operation")
-        return Destination(node, self.layout, storage_class, self.old_copy)
+        return Destination(node, self.layout, storage_class, self.old_copy, self.replicates)
 
 
 class ReplacementJournal(NamedTuple):
@@ -284,7 +285,9 @@ class VolumeDataManager:
                 await self._locks.stop_pods(volumes, mark)
                 if to_switch and journal is not None:
                     class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
-                    state = ReplacementState(to.node.metadata.name, to.layout, class_name, journal.source, to.old_copy)
+                    state = ReplacementState(
+                        to.node.metadata.name, to.layout, class_name, journal.source, to.old_copy, to.replicates
+                    )
                     await journal.run.commit(state, lambda view: lock_steps.pin_step(view, volumes, mark))
                 progress.step("switching to the new data")
 

@@ -56,12 +56,14 @@ class Destination(msgspec.Struct, frozen=True):
     """Where a volume's data will be. ``storage_class`` is set if the volume changes its class.
 
     ``old_copy`` is the reason with which the previous node trashes its data, or "" if that data is moved.
+    ``replicates`` starts a replication that the class does not ask for.
     """
 
     node: Node
     layout: VolumeLayout
     storage_class: StorageClass | None = None
     old_copy: str = ""
+    replicates: bool = False
 
 
 Replacement = tuple[PersistentVolume, Destination]
@@ -258,7 +260,7 @@ def _committed(view: View, volume: PersistentVolume, mark: str, to: Destination)
     if to.layout.export is not None:
         return [unlocked, *restored_claims(view, unlocked)]
     changed = placed(view, with_outdated_layout_nodes(unlocked, frozenset()), to)
-    if will_be_replicated(unlocked, to.storage_class):
+    if to.replicates or will_be_replicated(unlocked, to.storage_class):
         changed = with_new_replication(changed, node, view.revision)
     else:
         changed = without_replication(changed, node)

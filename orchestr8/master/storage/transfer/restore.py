@@ -18,7 +18,7 @@ from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.nas import volume_export
-from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.api.storage.trash_entry import TrashOrigin, regains_replication
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
@@ -360,6 +360,8 @@ class ClaimRestore:
         if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):
             to = msgspec.structs.replace(to, layout=kept)
         origin = item.entry.origin
+        if (origin.namespace, origin.claim) == (self._namespace, self._claim) and to.layout.fs_type:
+            to = msgspec.structs.replace(to, replicates=regains_replication(origin, to.node))
         is_known = origin.namespace == self._namespace and bool(origin.namespace_uid)
         plan = msgspec.structs.replace(
             self._plan(volume, to),
@@ -397,6 +399,6 @@ class ClaimRestore:
             keeps_files_in="the trash" if to.layout.export is not None else "",
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
             has_snapshots=layout_of(volume).fs_type == BTRFS and bool(storage.node_of(volume)),
-            is_replicated=placement.will_be_replicated(volume, None),
+            is_replicated=to.replicates or placement.will_be_replicated(volume, None),
             is_moving=(MOVE, self._claim) in requests,
         )

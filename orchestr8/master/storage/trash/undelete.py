@@ -23,7 +23,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
-from orchestr8.api.storage.trash_entry import REPLACED, inherited_annotations, origin_of
+from orchestr8.api.storage.trash_entry import REPLACED, inherited_annotations, origin_of, regains_replication
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
@@ -89,7 +89,7 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
         spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(origin.layout.size_bytes)})
     volume = msgspec.structs.replace(volume, spec=spec)
     volume = with_metadata(volume, name=origin.volume, annotations=annotations)
-    if origin.layout.fs_type and is_replicated_class(storage_class):
+    if origin.layout.fs_type and (is_replicated_class(storage_class) or regains_replication(origin, node)):
         return with_new_replication(volume, node.metadata.name, view.revision)
     return without_replication(volume, node.metadata.name)
 
