@@ -20,6 +20,7 @@ from orchestr8.master.history.entry import DELETED
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
 from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, retention_cutoff_millis
 from orchestr8.master.history.revisions import revision_of
+from orchestr8.master.history.scratch import is_scratch
 from orchestr8.master.history.timeline_notes import note_of
 from orchestr8.master.state.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
@@ -143,7 +144,10 @@ class History:
         if not change.unix_millis:
             return  # the log entry has no time and no author
         with ErrorBoundary("recording a write in the history", key=change.key) as boundary:
-            entries = (self.revisions, revision_of(change)), (self.notes, note_of(change))
+            revision, note = revision_of(change), note_of(change)
+            if (revision or note) and (stored := change.after or change.before) and is_scratch(stored.obj):
+                revision, note = None, note if note and note.is_warning else None  # a failed migration matters
+            entries = (self.revisions, revision), (self.notes, note)
         if boundary.message:
             return
         for ledger, entry in entries:

@@ -15,6 +15,7 @@ from orchestr8.manifests import diff
 from orchestr8.master.history.access import KindNames
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.ledger import Ledger
+from orchestr8.master.history.scratch import is_rehearsal
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.store.command import Key
@@ -47,7 +48,10 @@ def candidate_entries(
 
 
 def is_about(subject: Key | None, candidate: HistoryEntry) -> bool:
-    if subject is None or subject.kind not in ("Namespace", "Node") or candidate.key == subject:
+    if subject is None:
+        key = candidate.key
+        return not is_rehearsal(key.name if key.kind == "Namespace" else key.namespace)
+    if subject.kind not in ("Namespace", "Node") or candidate.key == subject:
         return True
     return subject.name == (candidate.node if subject.kind == "Node" else candidate.key.namespace)
 

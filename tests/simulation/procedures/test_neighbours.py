@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 import trio
@@ -141,3 +142,16 @@ async def test_updates_skip_a_shared_database_and_do_not_wait_for_a_neighbour(tm
         assert images(cluster, "shop") == [second]
         assert "deployment/blog" in [each.spec.target for each in unfinished_requests(cluster.view)]
         assert fingerprint(cluster, "common") == before
+
+
+async def test_history_omits_what_operations_create_for_themselves(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "one", "--release-command true"))
+        await cluster.run(deploy(cluster, "two", "--rehearse"))
+        await cluster.run(f"run inspect-images-mine --image {cluster.push('registry.test/blog:1')}")
+        await cluster.run("delete pod inspect-images-mine")
+        timeline = await cluster.run("timeline -A --limit 1000")
+        assert set(re.findall(r"pod/(inspect-images-\w+|shop-release)", timeline)) == {"inspect-images-mine"}
+        assert "clone-isolation" not in timeline, "an object of the rehearsal"
+        await cluster.fail(deploy(cluster, "three", "--no-rehearse --release-command false"))
+        assert "exited with code 1" in await cluster.run("timeline -n default")
