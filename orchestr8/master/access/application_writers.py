@@ -12,15 +12,18 @@ from orchestr8.master.access.owners import Owner
 from orchestr8.store.view import View
 
 
-class ApplicationWriter(msgspec.Struct, frozen=True):
+class ApplicationWriter(msgspec.Struct, frozen=True, omit_defaults=True):
     """``revision`` is that of the store, which reveals a later restore of the cluster's state."""
 
     owner: Owner
     revision: int
+    is_revert: bool = False
 
 
-def with_writer(view: View, app: Application, owner: Owner, *, is_deletion: bool = False) -> Application:
-    text = msgspec.json.encode(ApplicationWriter(owner, view.revision)).decode()
+def with_writer(
+    view: View, app: Application, owner: Owner, *, is_deletion: bool = False, is_revert: bool = False
+) -> Application:
+    text = msgspec.json.encode(ApplicationWriter(owner, view.revision, is_revert)).decode()
     sealed = f"{_seal(view, app, text, is_deletion=is_deletion)} {text}"
     return app.with_status(msgspec.structs.replace(app.status, writer=sealed))
 

@@ -37,6 +37,7 @@ UNFINISHED_MAX = 20  # in each namespace
 ACTING_OPERATION = "orchestr8.io/operation"  # in ``Identity.extra``: the operation that sends a request for its user
 ACTING_RELEASE = "orchestr8.io/release"  # the same for a release
 ACTING_UNDO = "orchestr8.io/undo"  # the same for an operation that puts objects back as they were
+ACTING_REVERT = "orchestr8.io/revert"  # a rewind or revert, which must grant nothing that the earlier version lacked
 _WAITING = "waiting for the leader"
 
 

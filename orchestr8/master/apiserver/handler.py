@@ -125,6 +125,8 @@ class ApiHandler:
                 identity = impersonate(identity, request.headers, self._deps.store.view())
                 if revoked_at := self._deps.trust.revoked.get(identity.user):  # an older credential was rejected above
                     identity = msgspec.structs.replace(identity, issued_after=revoked_at)
+                if request.identity_extra:
+                    identity = msgspec.structs.replace(identity, extra={**identity.extra, **request.identity_extra})
                 request = msgspec.structs.replace(request, identity=identity)
                 is_aggregated = self._aggregator.concerns(request)
                 target = None if is_aggregated else await self._parse_target(request.path)

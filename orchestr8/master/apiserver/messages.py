@@ -116,6 +116,7 @@ class Request(msgspec.Struct, frozen=True):
     ``path`` is decoded and excludes the query. Header names are in lower case. ``upgrade`` means that the client
     requests a WebSocket, and ``spdy`` that it requests SPDY/3.1, as older versions of kubectl do. The handler fills in
     ``identity``. If ``withheld_body`` is set, ``body`` is empty and only ``json`` can read it (see own_routes.py).
+    ``identity_extra`` is added to the identity of a request that a route sends for its caller.
     """
 
     method: str
@@ -129,6 +130,7 @@ class Request(msgspec.Struct, frozen=True):
     spdy: bool = False
     identity: Identity = NOBODY
     withheld_body: Callable[[], bytes] | None = None
+    identity_extra: Mapping[str, tuple[str, ...]] = {}
 
     def json(self, shape: type[BodyType]) -> BodyType:
         """Decode a body that is not a Kubernetes object. An empty body counts as ``{}``. Raises BadRequest."""

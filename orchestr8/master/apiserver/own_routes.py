@@ -116,9 +116,12 @@ class Call:
         self._body.is_authorized = True
 
     async def api(
-        self, method: str, path: str, query: str = "", body: bytes = b"", content_type: str = JSON
+        self, method: str, path: str, query: str = "", body: bytes = b"", content_type: str = JSON, *, acting: str = ""
     ) -> AnyResponse:
-        """Send a normal API request with the caller's credentials. Errors are returned as responses, not raised."""
+        """Send a normal API request with the caller's credentials. Errors are returned as responses, not raised.
+
+        ``acting`` is a key for ``Identity.extra``, which tells admission the purpose of the request.
+        """
         headers = {name: value for name, value in self.request.headers.items() if name not in _BODY_HEADERS}
         headers["content-type"] = content_type
         return await self._handle(
@@ -132,5 +135,6 @@ class Call:
                 withheld_body=None,
                 upgrade=False,
                 spdy=False,
+                identity_extra={acting: ()} if acting else {},
             )
         )

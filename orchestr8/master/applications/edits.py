@@ -118,7 +118,8 @@ class _ApplicationWrite:
         def accepted(app: Application) -> CustomObject:
             status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options="")
             status = replace(status, current_release=release or status.current_release)
-            if app.spec.updates.every_seconds and (writer := sealed_writer(view := self._deps.store.view(), app)):
+            writer = sealed_writer(view := self._deps.store.view(), app)
+            if app.spec.updates.every_seconds and writer and not writer.is_revert:
                 updater = conceal(view, (app.obj.metadata.uid, writer.owner), self._deps.names.uid())
                 status = replace(status, updater=updater)
             if release and release.phase == PENDING:

@@ -8,18 +8,22 @@ from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.operation import CLAIM
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL
 from orchestr8.api.storage.volume import AWAITS_RESTORE
+from orchestr8.api.well_known import HOST_APPROVALS
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, with_server_part
 from orchestr8.store.view import View
 
 
 def update_body(earlier: Document, live: Document) -> Document:
-    body = _with_last_applied(with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier)
-    return _with_own_undelete_marks(body, live) if export.built_in_kind(live) == CLAIM else body
+    body = _with_records(with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier)
+    if export.built_in_kind(live) != CLAIM:
+        return body
+    is_same = earlier["metadata"].get("uid") == live["metadata"].get("uid")
+    return _with_own_undelete_marks(_with_live_volume(body, live, is_same=is_same), live)
 
 
 def creation_body(earlier: Document, view: View) -> Document:
-    manifest = _with_last_applied(export.as_manifest(earlier), earlier)
+    manifest = _with_records(export.as_manifest(earlier), earlier)
     if owners := existing_owners(earlier, view):
         manifest["metadata"]["ownerReferences"] = owners
     return manifest
@@ -44,9 +48,20 @@ def _with_own_undelete_marks(claim: Document, live: Document) -> Document:
     return {**claim, "metadata": metadata | ({"annotations": annotations} if annotations else {})}
 
 
-def _with_last_applied(document: Document, earlier: Document) -> Document:
-    """Copy the earlier version's last-applied annotation, which the next `apply` needs in order to remove fields."""
-    text = (earlier["metadata"].get("annotations") or {}).get(LAST_APPLIED)
-    if text is not None:
-        document["metadata"]["annotations"] = {**document["metadata"].get("annotations", {}), LAST_APPLIED: text}
-    return document
+def _with_live_volume(claim: Document, live: Document, *, is_same: bool) -> Document:
+    """A claim's spec is immutable, apart from two fields. Those of a deleted claim do not apply to its successor."""
+    mutable = ("resources", "volumeAttributesClassName") if is_same else ()
+    spec = {name: each for name, each in live["spec"].items() if name not in mutable}
+    return claim | {"spec": spec | {name: each for name, each in claim["spec"].items() if name in mutable}}
+
+
+def _with_records(document: Document, earlier: Document) -> Document:
+    """Copy two annotations of the earlier version that are not part of a manifest.
+
+    The next `apply` needs the last applied version in order to remove fields, and admission restores only the approvals
+    of host names that the request has.
+    """
+    metadata, before = document["metadata"], earlier["metadata"].get("annotations") or {}
+    annotations = {key: text for key, text in metadata.pop("annotations", {}).items() if key != HOST_APPROVALS}
+    annotations |= {key: before[key] for key in (LAST_APPLIED, HOST_APPROVALS) if key in before}
+    return document | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}

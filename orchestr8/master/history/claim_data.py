@@ -39,6 +39,15 @@ class RevertedClaim:
         is_named = (origin.namespace, origin.claim) == (self.key.namespace, self.key.name)
         return is_named and (origin.claim_uid == self.uid or is_in_owning_namespace(view, origin))
 
+    def has_retained(self, view: View, volume: PersistentVolume) -> bool:
+        """Return whether the volume was kept for this claim. One that is bound to a predecessor never was."""
+        reference, key = volume.spec.claim_ref, self.key
+        if volume.metadata.deletion_timestamp is not None or volume.spec.persistent_volume_reclaim_policy == "Delete":
+            return False
+        if reference is not None and reference.uid:
+            return self.owns(view, origin_of(volume, DELETED))
+        return reference is None or (reference.namespace, reference.name) == (key.namespace, key.name)
+
 
 def trash_note(claim: RevertedClaim, view: View, trash: TrashSurvey) -> str:
     """Return how the claim gets the data of its deleted volume, or "" if no node can have that data."""
@@ -71,10 +80,15 @@ def trash_note(claim: RevertedClaim, view: View, trash: TrashSurvey) -> str:
 
 
 def replaced_claim_note(claim: RevertedClaim, live: Document, view: View, trash: TrashSurvey) -> str:
-    """Return how to get the data back if a new claim has taken the deleted claim's name, or ""."""
+    """Return where the data is if a new claim has taken the deleted claim's name, or ""."""
     key = claim.key
-    if claim.volume_name in ("", live["spec"].get("volumeName")) or claim.uid == live["metadata"].get("uid"):
+    if not claim.volume_name or claim.uid == live["metadata"].get("uid"):
         return ""
+    if claim.volume_name == live["spec"].get("volumeName"):
+        restored = f"The claim {key.name} has already been restored"
+        if live.get("status", {}).get("phase") == "Bound":
+            return f"{restored} with its data."
+        return f"{restored}, and is waiting for its data: orchestr8 why pvc/{key.name} -n {key.namespace}"
     note = f"The claim {key.name} was created again and keeps its present data."
     item = trash.find_deleted(claim.volume_name, key.namespace, key.name)
     if item is None or not claim.owns(view, item.entry.origin):

@@ -232,6 +232,8 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
         raise Conflict(f"{label} is still being deleted: revert it when it is gone")
     if stored is None and key.kind == "Node":
         raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join ADDRESS TOKEN` there")
+    if stored is None and key.kind == "CertificateSigningRequest":
+        raise Conflict(f"{label} would become a request in your name: ask its owner to create it again")
     if stored is None and key.kind == "Pod" and any(each.get("controller") for each in existing_owners(earlier, view)):
         raise Conflict(f"{label} belongs to a workload, which replaces its pods automatically")
 
@@ -327,7 +329,7 @@ def _rebind_volume(
     if not volume_name:
         return False
     stored = view.stored("PersistentVolume", "", volume_name)
-    if stored is None or not _is_retained_for(stored.obj, key):
+    if stored is None or not (isinstance(stored.obj, PersistentVolume) and deleted.has_retained(view, stored.obj)):
         note = trash_note(deleted, view, plan.trash)
         if note and may_have_data:
             # Naming the volume keeps the claim Pending until the leader has restored it (storage/trash/undelete.py).
@@ -360,13 +362,3 @@ def _rebind_volume(
             RevertStep(stored.key, names_of(stored.kind, view), "PATCH", live, wanted, patch, MERGE_PATCH)
         )
     return False
-
-
-def _is_retained_for(volume: object, claim: Key) -> bool:
-    assert isinstance(volume, PersistentVolume)
-    reference = volume.spec.claim_ref
-    is_free = reference is None or (reference.namespace, reference.name) == (claim.namespace, claim.name)
-    will_be_deleted = (
-        volume.metadata.deletion_timestamp is not None or volume.spec.persistent_volume_reclaim_policy == "Delete"
-    )
-    return is_free and not will_be_deleted

@@ -18,6 +18,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.manifests import diff as differences
+from orchestr8.master.access.operation_requests import ACTING_REVERT
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.budget import hold_memory
 from orchestr8.master.apiserver.fairness.executor import TimeSlice
@@ -277,7 +278,8 @@ class _HistoryRequest:
             return (200, "") if dry_run else await self._restore_source(step.source)
         query = f"{_MANAGER}&dryRun=All" if dry_run or step.rescues else _MANAGER
         body = step.body if dry_run else step.approved_body(self._deps.store.view())
-        response = await self._call.api(step.method, step.path, query, msgspec.json.encode(body), step.content_type)
+        data = msgspec.json.encode(body)
+        response = await self._call.api(step.method, step.path, query, data, step.content_type, acting=ACTING_REVERT)
         assert isinstance(response, Response)
         if response.status >= 300:
             return response.status, msgspec.json.decode(response.body)["message"]

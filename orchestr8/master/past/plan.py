@@ -27,7 +27,7 @@ from orchestr8.applications.objects import Document
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unavailable
 from orchestr8.limits import REWIND_SECONDS
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import ACTING_RELEASE, operation_permission
+from orchestr8.master.access.operation_requests import ACTING_RELEASE, ACTING_REVERT, operation_permission
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.requester import RequesterApi
@@ -109,7 +109,7 @@ class RewindPlan:
 
 def rewind_api(deps: ApiDeps, user: Identity, namespace: str) -> RequesterApi:
     """Like a release, a rewind takes its own snapshots and sets the options of `deploy`."""
-    identity = msgspec.structs.replace(user, extra={**user.extra, ACTING_RELEASE: ()})
+    identity = msgspec.structs.replace(user, extra={**user.extra, ACTING_RELEASE: (), ACTING_REVERT: ()})
     return RequesterApi(dataclasses.replace(deps, before_update=None), identity, namespace)
 
 

@@ -76,6 +76,15 @@ def test_editor_cannot_take_a_neighbours_host(ingress_on: Cluster, kubectl: Prog
     why = Program("orchestr8", kubectl.kubeconfig, kubectl.home)
     assert "bank.lab/outpost.goauthentik.io is not served" in " ".join(why("why", "ingress/planted").stdout.split())
 
+    kubectl("delete", "ingress", "new", "--as=ed")
+    why("revert", "ingress/new", "--yes", "-n", kubectl.namespace)
+    until(
+        "an administrator's revert has not approved the path",
+        lambda: " ".join(why("why", "ingress/new").stdout.split()),
+        holds=lambda text: f"bank.lab{WHO} is not served" in text,
+    )
+    assert ask(address, "bank.lab", WHO, trust=trust)[1].startswith("bank-")
+
     kubectl(
         "annotate",
         "--as=ot",

@@ -21,9 +21,11 @@ from orchestr8.applications.variables import OWN_SECRET
 from orchestr8.errors import Cause, Conflict, Forbidden
 from orchestr8.master.access.application_writers import with_writer
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import ACTING_REVERT
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest
+from orchestr8.master.apiserver.admission.host_names import find_host_owner
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.request_warnings import add_warnings
 from orchestr8.master.state.application_members import ApplicationMembers, ref_of
@@ -62,10 +64,29 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     raise_invalid(request.target, name, tuple(edit_problems(request.target.namespace, name, spec, old)))
     before, after = ({*map(normalize_host, (*each.hosts, *each.redirects))} for each in (old or spec, spec))
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
+    if is_revert := ACTING_REVERT in context.identity.extra:
+        _check_revert(request, spec, old or ApplicationSpec())
     may_clone = authorization.is_allowed(context.identity, Attributes("create", resource="namespaces"), view)
-    if spec.updates.every_seconds and not may_clone:
+    if spec.updates.every_seconds and not may_clone and not is_revert:
         add_warnings([_UPDATES_WILL_FAIL])
-    return with_writer(view, Application.of(obj), new_owner(context.identity, view, context.now)).obj
+    owner = new_owner(context.identity, view, context.now)
+    return with_writer(view, Application.of(obj), owner, is_revert=is_revert).obj
+
+
+def _check_revert(request: AdmissionRequest, spec: ApplicationSpec, old: ApplicationSpec) -> None:
+    """An earlier spec may be an edit that failed for lack of permission, and it would run as the user who reverts."""
+    namespace, name = request.target.namespace, request.name
+    added = sorted({*spec.hosts, *spec.redirects} - {*old.hosts, *old.redirects})
+    sharings = {host: find_host_owner(request.view, normalize_host(host)) for host in added}
+    grants = [f"serve {host}" for host, sharing in sharings.items() if sharing and sharing.owner != namespace]
+    grants += ["follow its branch"] if spec.source.git else []
+    grants += ["be rehearsed"] if spec.rehearse and not old.rehearse else []
+    if grants:
+        raise Forbidden(
+            f"application {name} was not reverted, because it would {grants[0]} with your permissions: use "
+            f"`orchestr8 rollback app/{name} -n {namespace}`, or allow that with "
+            f"`orchestr8 edit app/{name} -n {namespace}`"
+        )
 
 
 def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
@@ -99,17 +120,19 @@ def _deletion_warnings(members: ApplicationMembers) -> Iterator[str]:
     def kept(title: str, objects: Iterable[Object], advice: str) -> str:
         """Never advise deleting what a neighbour needs."""
         users = sorted({user for each in objects for user in members.other_users(each)})
-        return f"{title} kept for {', '.join(map(str, users))}" if users else f"{title} kept. {advice} {where}"
+        return f"{title} kept for {', '.join(map(str, users))}" if users else f"{title} kept. {advice}"
 
     for database in members.databases:
         name = database.metadata.name
-        yield kept(f"the database {name} is", [database], f"To delete it: orchestr8 database delete {name}")
+        yield kept(f"the database {name} is", [database], f"To delete it: orchestr8 database delete {name} {where}")
     for name, claim in claims.items():
         if DATABASE_LABEL not in claim.metadata.labels:
-            yield kept(f"the claim {name} is", [claim], f"To delete its data: orchestr8 delete pvc {name}")
+            yield kept(f"the claim {name} is", [claim], f"To delete its data: orchestr8 delete pvc {name} {where}")
     if variables:
         selector = f"{APPLICATION_LABEL}={members.name}"
-        yield kept("the secret variables are", variables, f"To delete them: orchestr8 delete secret -l {selector}")
+        yield kept(
+            "the secret variables are", variables, f"To delete them: orchestr8 delete secret -l {selector} {where}"
+        )
     yield from (kept(f"{ref_of(each)} is", [each], "") for each in members.files() if members.other_users(each))
     for ingress in members.labelled(Ingress):
         yield from (f"{rule.host} is no longer served" for rule in ingress.spec.rules if rule.host)

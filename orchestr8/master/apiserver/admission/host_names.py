@@ -16,7 +16,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.network.ingress import GROUP, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.well_known import INGRESS_CONTROLLER
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import ACTING_UNDO
+from orchestr8.master.access.operation_requests import ACTING_REVERT, ACTING_UNDO
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.policy.host_names import approvals, records
@@ -44,11 +44,10 @@ def with_host_approvals(old: Any, new: Any, identity: Identity, view: View) -> A
     """Return ``new`` with the annotation that only admission may write. Other kinds are returned unchanged."""
     if not names_hosts(new):
         return new
-    if (
-        ACTING_UNDO in identity.extra
-    ):  # it restores the earlier approvals, and must not approve an editor's refused path
-        return new
-    return approvals.with_approvals(view, old, new, partial(_permitted, identity, view, new.metadata.namespace))
+    if ACTING_UNDO in identity.extra:
+        return new  # it restores the approvals from just before its operation, whoever has given them
+    permitted = partial(_permitted, identity, view, new.metadata.namespace)
+    return approvals.with_approvals(view, old, new, permitted, is_revert=ACTING_REVERT in identity.extra)
 
 
 def may_write_ingresses(identity: Identity, view: View, namespace: str) -> bool:

@@ -7,7 +7,7 @@ stored any annotation, but their users could not compute an entry without that U
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import Any
@@ -36,24 +36,43 @@ def is_approved(view: View, obj: Object, path: ClaimedPath, owner: str) -> bool:
     return bool(entries) and any(_entry(view, obj, path, each) in entries for each in (EVERY_NAMESPACE, owner))
 
 
-def with_approvals(view: View, old: Any, new: Any, permitted: Callable[[Sequence[ClaimedPath]], Iterable[str]]) -> Any:
+def with_approvals(
+    view: View, old: Any, new: Any, permitted: Callable[[Sequence[ClaimedPath]], Iterable[str]], *, is_revert: bool
+) -> Any:
     """Return ``new`` with the entries of ``old`` that still apply, and with entries for the paths that it adds.
 
     ``permitted`` returns the namespaces to note for the added paths. Existing paths gain no entry, or an administrator
-    or controller would approve them by changing a label.
+    or controller would approve them by changing a label. In a revert, ``new`` has the entries of the earlier version.
+    A path regains only those, and only if the user could give them again: they may have been withdrawn on purpose.
     """
     text = old.metadata.annotations.get(HOST_APPROVALS, "") if old is not None else ""
     if old is None or old.spec != new.spec:
         before, paths = set(_paths(old) if old is not None else ()), _paths(new)
         remaining = {_path_id(each) for each in paths if each in before} if text else set()
         kept = sorted(each for each in _entries(text) if each[:_PATH_CHARS] in remaining)
-        added = [each for each in paths if each not in before and not each.path.startswith(_CHALLENGE_PATH)]
+        candidates = paths if is_revert else (each for each in paths if each not in before)
+        added = [each for each in candidates if not each.path.startswith(_CHALLENGE_PATH)]
         namespaces = list(permitted(added)) if added else []
-        entries = (_entry(view, new, path, each) for path in added for each in namespaces)
+        entries = (_restored_entries if is_revert else _new_entries)(view, new, added, namespaces)
         text = ",".join(sorted({*kept, *islice(entries, max(0, _ENTRIES_MAX - len(kept)))}))
     others = {key: value for key, value in new.metadata.annotations.items() if key != HOST_APPROVALS}
     annotations = {**others, HOST_APPROVALS: text} if text else others
     return new if annotations == new.metadata.annotations else with_metadata(new, annotations=annotations)
+
+
+def _new_entries(view: View, obj: Object, paths: Sequence[ClaimedPath], namespaces: Sequence[str]) -> Iterator[str]:
+    return (_entry(view, obj, path, each) for path in paths for each in namespaces)
+
+
+def _restored_entries(
+    view: View, obj: Object, paths: Sequence[ClaimedPath], namespaces: Sequence[str]
+) -> Iterator[str]:
+    if EVERY_NAMESPACE in namespaces:
+        ids, earlier = set(map(_path_id, paths)), _entries(obj.metadata.annotations.get(HOST_APPROVALS, ""))
+        return (each for each in sorted(earlier) if each[:_PATH_CHARS] in ids)
+    return (
+        _entry(view, obj, path, each) for path in paths for each in namespaces if is_approved(view, obj, path, each)
+    )
 
 
 def _paths(obj: Any) -> list[ClaimedPath]:

@@ -298,3 +298,23 @@ async def test_reverting_a_namespace_yields_between_objects(api, monkeypatch):
     trio.lowlevel.add_instrument(Steps())
     assert len((await api.revert("namespaces//shop"))["steps"]) == 201
     assert len(calls) > 1_000 and max(after - before for before, after in itertools.pairwise(marks)) <= 12
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+async def test_reverted_claim_gets_only_its_own_retained_volume(api, is_own):
+    """An editor's claim that names the volume of a predecessor stays Pending, and a revert must not change that."""
+    claims = "/api/v1/namespaces/default/persistentvolumeclaims"
+    claim = await api.request("POST", claims, {"metadata": {"name": "data"}, "spec": CLAIM | {"volumeName": "kept"}})
+    reference = {"namespace": "default", "name": "data", "uid": claim["metadata"]["uid"] if is_own else "earlier"}
+    spec = {
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "1Gi"},
+        "hostPath": {"path": "/srv"},
+        "persistentVolumeReclaimPolicy": "Retain",
+        "claimRef": reference,
+    }
+    await api.request("POST", "/api/v1/persistentvolumes", {"metadata": {"name": "kept"}, "spec": spec})
+    api.remove("PersistentVolumeClaim", "default", "data")
+    await api.revert("persistentvolumeclaims/default/data")
+    volume = await api.request("GET", "/api/v1/persistentvolumes/kept")
+    assert volume["spec"]["claimRef"].get("uid") == (None if is_own else "earlier")
