@@ -27,10 +27,10 @@ from tests.fakes.trash import FakeTrash
 class NoDisks:
     """The ``DiskHost`` of a host that does not declare the feature DiskVolumes."""
 
-    async def _refuse(self, request: Any) -> NoReturn:
+    async def _refuse(self, *arguments: Any) -> NoReturn:
         raise VolumeFailed("this node has no volumes of the class disk")
 
-    grow = clone = create_snapshot = _refuse
+    grow = clone = create_snapshot = create_together = _refuse
 
     async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
         await self._refuse(snapshot)

@@ -30,6 +30,7 @@ class Feature(Enum):
     RELEASE_AGAIN = "0.4.0", "release with --again"
     CALLS = "0.4.0", "release with --calls"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
+    SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
 
     def __init__(self, since: str, action: str) -> None:
         self.since, self.action = since, action

@@ -89,6 +89,20 @@ class SnapshotRequest(SnapshotReference, frozen=True, kw_only=True):
     note: dict[str, str] = {}  # the node returns it without interpreting it
 
 
+class SnapshotGroup(msgspec.Struct, frozen=True):
+    """The snapshots that one node takes of a restore point.
+
+    The node sends a GroupProgress after each of four steps, and waits for a message before it starts the next one. It
+    locks the volumes; syncs them; pauses their writers and takes the snapshots; and resumes them and stores the result.
+    """
+
+    snapshots: list[SnapshotRequest]
+
+
+class GroupProgress(msgspec.Struct, frozen=True):
+    taken: list[str] = []  # in the last message: the volumes that have their snapshot
+
+
 class SnapshotInfo(SnapshotRequest, frozen=True, kw_only=True):
     created_at: dt.datetime
     ordered_at: dt.datetime | None = None  # set if an earlier snapshot has a later date
@@ -134,6 +148,7 @@ VOLUME_REMOVE = RpcStream[ReplaceRequest, None, Empty]("volume.remove", MASTERS)
 VOLUME_GROW = RpcStream[GrowRequest, None, Empty]("volume.grow", MASTERS)
 VOLUME_CLONE = RpcStream[CloneRequest, None, FileNotes]("volume.clone", MASTERS)  # responds with the files left out
 SNAPSHOT_CREATE = RpcStream[SnapshotRequest, None, SnapshotInfo]("snapshot.create", MASTERS)
+SNAPSHOT_CREATE_TOGETHER = RpcStream[SnapshotGroup, Empty, GroupProgress]("snapshot.create_together", MASTERS)
 SNAPSHOT_LIST = RpcStream[SnapshotQuery, None, SnapshotListing]("snapshot.list", MASTERS)
 SNAPSHOT_CHANGES = RpcStream[SnapshotReference, None, ChangeSummary]("snapshot.changes", MASTERS)
 SNAPSHOT_DELETE = RpcStream[SnapshotReference, None, Empty]("snapshot.delete", MASTERS)

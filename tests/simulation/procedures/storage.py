@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection
+from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -28,6 +28,7 @@ from orchestr8.rpc.methods.volumes import (
     PERIODIC_PREFIX,
     ChangeSummary,
     CloneRequest,
+    SnapshotGroup,
     SnapshotInfo,
     SnapshotReference,
     SnapshotRequest,
@@ -62,6 +63,20 @@ class _Snapshots(NoDisks):
             raise VolumeFailed(f"persistentvolume {request.volume} is not on this node")
         info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=self._clock.now())
         return self.taken.setdefault((request.volume, request.id), (info, self._volumes.data[request.volume]))[0]
+
+    async def create_together(self, group: SnapshotGroup, keep_step: Callable[[], Awaitable[None]]) -> list[str]:
+        async def create(request: SnapshotRequest) -> None:
+            with suppress(VolumeFailed):
+                taken.append((await self.create_snapshot(request)).volume)
+
+        taken: list[str] = []
+        await keep_step()
+        await keep_step()
+        async with trio.open_nursery() as nursery:
+            for request in group.snapshots:
+                nursery.start_soon(create, request)
+        await keep_step()
+        return taken
 
     async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         await trio.lowlevel.checkpoint()

@@ -84,7 +84,7 @@ async def take_restore_point(
     # During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback.
     available = [each for each in claims if unfinished_rollback(each.volume) is None]
     failures = {each.claim.metadata.name: "it is being rolled back" for each in claims if each not in available}
-    with extend_deadline(RECONNECT_SECONDS + _LIST_SECONDS + _CREATE_SECONDS):
+    with extend_deadline(RECONNECT_SECONDS + _LIST_SECONDS + 2 * _CREATE_SECONDS):
         existing, unreachable = await _list_once_connected(deps, available)
         failures |= unreachable
         held = [notes.without_neighbours(each, scope) for each in existing.values()]

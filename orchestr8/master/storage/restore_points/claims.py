@@ -20,6 +20,7 @@ from orchestr8.master.state.events import record_events
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access.streams import call_node
 from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.restore_points.instant import GroupOutcome, snapshot_at_one_instant
 from orchestr8.rpc.methods import Params, Received, RpcStream
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CREATE, SNAPSHOT_LIST, SnapshotInfo, SnapshotQuery, SnapshotRequest
 from orchestr8.store.plan import PlannedEvent
@@ -131,13 +132,27 @@ async def list_snapshots(
 async def create_snapshots(
     deps: FeatureDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float, *, point_id: str = ""
 ) -> tuple[str, Failures]:
-    """Take an automatic snapshot of each claim, and return their common ID and the failures."""
+    """Take an automatic snapshot of each claim, and return their common ID and the failures.
+
+    Separate snapshots are better than none, so they replace those that cannot be taken at one instant, and an event
+    says so. Each of the two attempts may take ``seconds``.
+    """
     snapshot = point_id or f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
 
     def request(volume: str) -> SnapshotRequest:
         return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)
 
-    _, failures = await call_nodes(deps, claims, SNAPSHOT_CREATE, request, seconds, reconnect_seconds=RECONNECT_SECONDS)
+    ready = [each for each in claims if each.node.is_ready]
+    group = await snapshot_at_one_instant(deps.sessions, ready, request, seconds) if ready[1:] else GroupOutcome()
+    rest = [each for each in claims if each.volume.metadata.name not in group.volumes]
+    late, failures = await call_nodes(
+        deps, rest, SNAPSHOT_CREATE, request, seconds, reconnect_seconds=RECONNECT_SECONDS
+    )
+    saved = [each.claim for each in claims if each.claim.metadata.name not in failures]
+    if saved[1:] and (group.problem or late):
+        reason = group.problem or f"the volume of claim {min(late)} was busy"
+        message = f"The snapshots of restore point {snapshot} are not of one instant: {reason}"
+        await record_event(deps, PlannedEvent(saved[0], "Warning", "SnapshotsApart", message))
     return snapshot, failures
 
 

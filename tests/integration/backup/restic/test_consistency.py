@@ -148,7 +148,7 @@ async def test_idle_files_and_neighbours_are_not_paused(tmp_path: Path, monkeypa
     files = await node.files()
     (files / "a").write_text("idle")
     (neighbour := files.with_name(f"{files.name}0")).mkdir()
-    monkeypatch.setattr(freezer, "_frozen", None)
+    monkeypatch.setattr(freezer, "frozen", None)
     with writer(neighbour):
         assert not (await node.back_up()).is_live_copy
         assert not freezer.find_writers(str(files)) and freezer.find_writers(str(neighbour))

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import errno
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
@@ -155,6 +155,15 @@ class DiskHost(Protocol):
         ...
 
     async def create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo: ...
+
+    async def create_together(
+        self, group: volume_rpc.SnapshotGroup, keep_step: Callable[[], Awaitable[None]]
+    ) -> list[str]:
+        """Take the snapshots while their volumes' writers are paused, and return the volumes that have theirs.
+
+        It awaits ``keep_step`` between the group's steps. A volume that cannot be snapshotted is left out.
+        """
+        ...
 
     async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         """Return the snapshots of a volume's current data, or with "" all usable ones on the node, oldest first."""

@@ -1,4 +1,4 @@
-"""Pauses the containers that can write to a directory, so that a backup or a clone sees the files of one instant.
+"""Pauses the containers that can write to a directory, so that a copy or a snapshot has the files of one instant.
 
 The cgroup freezer is invisible to the processes, unlike SIGSTOP. A shell freezes and thaws them, so they continue in
 time even if the worker hangs or is killed. Sources: Linux, cgroup-v2.rst and cgroup-v1/freezer-subsystem.rst.
@@ -10,6 +10,7 @@ import contextlib
 import math
 import re
 import subprocess
+import uuid
 from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 
@@ -21,8 +22,10 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.cgroups import ROOT, is_unified
 
 PAUSE_SECONDS_MAX = 30
-_RECORD = ".paused"  # in the directory of the volumes, in case the shell is killed together with the worker
-_FREEZE_SECONDS, _POLL_SECONDS = 5.0, 0.005
+_RECORD = (
+    ".paused"  # prefix of a file in the directory of the volumes, in case the shell is killed together with the worker
+)
+_FREEZE_SECONDS, _POLL_SECONDS = 5.0, 0.001
 _CONTAINER = re.compile(r"libpod-([0-9a-f]{64})")
 _SCRIPT = """
 trap '' HUP INT TERM PIPE
@@ -33,18 +36,18 @@ echo
 timeout --foreground --signal=KILL "$seconds" cat >/dev/null
 for file; do echo "$thawed" >"$file"; done
 """
-_turn = trio.Lock()  # the end of one pause would thaw the containers of another, and delete its record
+_reserved: dict[Path, trio.Event] = {}  # by freezer file; the event is set when the reservation ends
 _paused: set[str] = set()  # container IDs
 _interruptible: dict[trio.CancelScope, str] = {}
 
 
-def find_writers(directory: str) -> list[Path]:
-    """Return the freezer files of the containers that have the directory, or a part of it, mounted writable."""
-    location, found = kernel.location_of(directory), set[Path]()
+def find_writers(*directories: str) -> list[Path]:
+    """Return the freezer files of the containers that have a directory, or a part of it, mounted writable."""
+    locations, found = [kernel.location_of(each) for each in directories], set[Path]()
     for process in (each for each in Path("/proc").iterdir() if each.name.isdecimal()):
         with contextlib.suppress(OSError):  # the process has exited
             file = _freezer_of(process)
-            if file is not None and file not in found and kernel.can_write_below(location, process.name):
+            if file is not None and file not in found and kernel.can_write_below(locations, process.name):
                 found.add(file)
     return sorted(found)
 
@@ -55,16 +58,35 @@ async def paused(directory: str, volumes_root: Path, seconds: int = PAUSE_SECOND
 
     A container may fail to freeze, or start meanwhile, so the caller must check that the files did not change.
     """
-    async with _turn, _frozen(await trio.to_thread.run_sync(find_writers, directory), volumes_root, seconds):
+    async with reserved_writers(directory) as files, frozen(files, volumes_root, seconds):
         yield
 
 
 @contextlib.asynccontextmanager
-async def _frozen(files: list[Path], volumes_root: Path, seconds: int) -> AsyncIterator[None]:
-    record = "\n".join(map(str, files)).encode()
-    await trio.to_thread.run_sync(lambda: replace_file(volumes_root / _RECORD, record, is_durable=False))
+async def reserved_writers(*directories: str) -> AsyncIterator[list[Path]]:
+    """Yield the writers' freezer files once no other pause has them, because its end would thaw them too early."""
+    while True:
+        files = await trio.to_thread.run_sync(find_writers, *directories)
+        if (taken := next((_reserved[each] for each in files if each in _reserved), None)) is None:
+            break
+        await taken.wait()
+    _reserved.update(dict.fromkeys(files, released := trio.Event()))
+    try:
+        yield files
+    finally:
+        for each in files:
+            del _reserved[each]
+        released.set()
+
+
+@contextlib.asynccontextmanager
+async def frozen(files: list[Path], volumes_root: Path, seconds: int) -> AsyncIterator[None]:
+    """Pause reserved writers until the block ends, or for ``seconds``. Raises OSError."""
+    record, content = volumes_root / f"{_RECORD}-{uuid.uuid4().hex}", "\n".join(map(str, files)).encode()
+    await trio.to_thread.run_sync(lambda: replace_file(record, content, is_durable=False))
     command = ["/bin/sh", "-c", _SCRIPT, "sh", str(seconds), *_states(), *map(str, files)]
-    _paused.update(match[1] for file in files if (match := _CONTAINER.match(file.parent.name)))
+    containers = {match[1] for file in files if (match := _CONTAINER.match(file.parent.name))}
+    _paused.update(containers)
     _interrupt()
     try:
         async with open_program(command, seconds=math.inf, kill_group=True, stdin=subprocess.PIPE) as shell:
@@ -73,9 +95,11 @@ async def _frozen(files: list[Path], volumes_root: Path, seconds: int) -> AsyncI
                 while any(map(_is_freezing, files)):  # noqa: ASYNC110  (cgroup v1 offers no event)
                     await trio.sleep(_POLL_SECONDS)
             yield
+            _thaw(files)  # waiting for the shell to exit would lengthen the pause
     finally:
-        thaw_recorded(volumes_root)  # not in a thread, which may have to wait for its turn
-        _paused.clear()
+        _thaw(files)  # not in a thread, which may have to wait for its turn
+        _paused.difference_update(containers)
+        record.unlink(missing_ok=True)
 
 
 @contextlib.contextmanager
@@ -97,9 +121,9 @@ def _interrupt() -> None:
 
 
 def thaw_recorded(volumes_root: Path) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        _thaw(map(Path, (volumes_root / _RECORD).read_text().splitlines()))
-        (volumes_root / _RECORD).unlink()
+    for record in volumes_root.glob(f"{_RECORD}*"):
+        _thaw(map(Path, record.read_text().splitlines()))
+        record.unlink()
 
 
 def _thaw(files: Iterable[Path]) -> None:

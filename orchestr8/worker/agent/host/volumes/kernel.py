@@ -100,12 +100,13 @@ def location_of(directory: str) -> Location:
     raise OSError(errno.ENOENT, "its file system is no longer mounted", directory)
 
 
-def can_write_below(location: Location, process: str) -> bool:
-    """Return whether a process has a writable mount of the directory, or of anything in it. Raises OSError."""
-    prefix = location.path.rstrip(b"/") + b"/"
+def can_write_below(locations: list[Location], process: str) -> bool:
+    """Return whether a process has a writable mount of one of the directories, or of anything in it. Raises OSError."""
     return any(
-        each.device == location.device and each.rest.startswith(b"rw") and (each.root + b"/").startswith(prefix)
+        each.device == location.device and (each.root + b"/").startswith(location.path.rstrip(b"/") + b"/")
         for each in _mount_table(process)
+        if each.rest.startswith(b"rw")
+        for location in locations
     )
 
 

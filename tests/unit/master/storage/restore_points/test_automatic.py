@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
+import math
 from collections import defaultdict
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
+from orchestr8.api.cluster.node import Node, NodeSystemInfo
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
@@ -30,16 +34,22 @@ SHOP, BLOG = {APPLICATION_LABEL: "shop"}, {APPLICATION_LABEL: "blog"}
 
 
 class FakeNode:
-    """``faults`` maps (method, volume) to an error, or to None for a hang."""
+    """``faults`` maps (method, volume) to an error, or to None for a hang. A group leaves such a volume out.
+
+    ``steps`` lists the node and the number of each step of a group that has ended, and ``delays`` maps them to seconds.
+    """
 
     def __init__(self):
         self.snapshots, self.faults, self.calls = defaultdict(dict), {}, []
+        self.steps, self.delays = [], {}
 
     @asynccontextmanager
     async def open_stream(self, node, method, params):
         async def receive():
             if method == "anonymous_volume.list":
                 return []
+            if method == "snapshot.create_together":
+                return await run_step(next(numbers))
             volume = params["volume"]
             self.calls.append(method)
             if (method, volume) in self.faults:
@@ -48,9 +58,20 @@ class FakeNode:
                 raise self.faults.pop((method, volume))
             if method == "snapshot.list":
                 return {"snapshots": list(self.snapshots[volume].values())}
-            return self.snapshots[volume].setdefault(params["id"], {**params, "createdAt": "2026-01-01T00:00:00Z"})
+            return self._create(params)
 
-        yield SimpleNamespace(receive=receive)
+        async def run_step(number):
+            await trio.sleep(self.delays.get((node, number), 0))
+            self.steps.append((node, number))
+            sound = [each for each in params["snapshots"] if ("snapshot.create", each["volume"]) not in self.faults]
+            return {"taken": [self._create(each)["volume"] for each in sound if number == 4]}
+
+        numbers = itertools.count(1)
+        yield SimpleNamespace(receive=receive, send=AsyncMock())
+
+    def _create(self, request):
+        info = {**request, "createdAt": "2026-01-01T00:00:00Z"}
+        return self.snapshots[request["volume"]].setdefault(request["id"], info)
 
     @property
     def points(self):
@@ -63,7 +84,7 @@ class FakeNode:
 
 
 def add_claim(live, name, labels=None):
-    volume = objects.volume(name, on="n1")
+    volume = objects.volume(name, on="n2" if name == "common-db" else "n1")
     reference = ObjectReference(namespace="default", name=name, uid=f"claim-{name}")
     spec = change(volume.spec, host_path=None, local=LocalVolumeSource(path=f"/v/{name}"), claim_ref=reference)
     annotations = {PROVISIONED_BY: DISK_PROVISIONER}
@@ -93,7 +114,7 @@ async def node(live):
     fake = FakeNode()
     live.deps = dataclasses.replace(live.deps, sessions=fake, before_update=snapshot_before_update)
     live.handler = ApiHandler(live.deps)
-    live.add_nodes("n1")
+    live.add_nodes("n1", "n2")
     claims = {"shop-files": SHOP, "shop-old": SHOP, "blog-files": BLOG, "redis": {}, "loose": {}}
     for name, labels in claims.items():
         add_claim(live, name, labels)
@@ -107,6 +128,10 @@ async def node(live):
         workload("redis", {}, claims=["redis"]),
     )
     return fake
+
+
+def events(live, reason):
+    return [each.message for each in live.store.view().list(Event) if each.reason == reason]
 
 
 async def set_image(live, name, image, query=""):
@@ -186,10 +211,34 @@ async def test_silent_node_delays_the_change_and_causes_a_warning_and_an_event(l
     answer = await set_image(live, "blog", "blog:2")
     assert answer.status == 200
     assert "blog-files" in answer.warnings[0] and "node n1 did not respond within 15 s" in answer.warnings[0]
-    assert "SnapshotFailed" in {each.reason for each in live.store.view().list(Event)}
+    assert events(live, "SnapshotFailed") and not events(live, "SnapshotsApart")
 
 
 async def test_snapshot_is_requested_again_after_a_lost_connection(live, node, autojump_clock):
     node.faults["snapshot.create", "blog-files"] = Unavailable("n1 has closed the connection")
     assert (await set_image(live, "blog", "blog:2")).warnings == []
     assert [each.volumes for each in node.points] == [["blog-files", "common-db"]]
+    assert "claim blog-files" in events(live, "SnapshotsApart")[0]
+
+
+async def test_nodes_keep_step_and_a_single_volume_needs_no_pause(live, node, autojump_clock):
+    await set_image(live, "shop-db", "new")
+    assert (node.steps, node.calls.count("snapshot.create")) == ([], 1)
+    node.delays["n2", 2] = 10  # a long sync is not part of the pause
+    await set_image(live, "blog", "new")
+    assert node.steps == [(name, number) for number in (1, 2, 3, 4) for name in ("n1", "n2")]
+    assert (node.calls.count("snapshot.create"), events(live, "SnapshotsApart")) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("step", "seconds", "reason"),
+    [(2, math.inf, "not ready within 15 s"), (3, 4, "longer than a pause of 3 s"), (0, 0, "n2 must run 0.4.0")],
+)
+async def test_point_that_cannot_be_one_instant_is_taken_and_says_so(live, node, autojump_clock, step, seconds, reason):
+    node.delays["n2", step] = seconds
+    if not step:
+        old = live.store.view().get(Node, "", "n2")
+        live.store.put(change(old, status=change(old.status, node_info=NodeSystemInfo(kubelet_version="v0.3.0"))))
+    assert (await set_image(live, "blog", "new")).warnings == []
+    assert [each.volumes for each in node.points] == [["blog-files", "common-db"]]
+    assert reason in events(live, "SnapshotsApart")[0]

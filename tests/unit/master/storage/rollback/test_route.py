@@ -48,6 +48,9 @@ class FakeNode:
 
     @asynccontextmanager
     async def open_stream(self, node, method, params):
+        if method == "snapshot.create_together":
+            raise Unavailable("this node takes one snapshot at a time")
+
         async def receive():
             volume = params["volume"]
             self.calls.append(method)

@@ -19,7 +19,8 @@ from orchestr8.util.descriptors import closing_fd
 PLACEHOLDER_INODE = 2  # the empty directory that a snapshot has in place of a nested subvolume
 _GET_FLAGS, _SET_FLAGS, _FIEMAP = 0x80086601, 0x40086602, 0xC020660B
 _TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
-_FILE_SYSTEM_INFO = 0x8400941F
+_FILE_SYSTEM_INFO, _CREATE_SNAPSHOT = 0x8400941F, 0x50009417
+_READ_ONLY = 2
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
 _OWN_TREE, _ROOT_TREE, _TOP_INODE, _ORPHANS = 0, 1, 256, _LAST - 4
@@ -33,6 +34,7 @@ _ARGUMENT_BYTES, _FIEMAP_EXTENTS = 4096, 1024
 
 _FLAGS = struct.Struct("=I4x")
 _INFO = struct.Struct("=16x16s992x")  # struct btrfs_ioctl_fs_info_args: the UUID
+_SNAPSHOT = struct.Struct("=q8xQ32x4040s")  # struct btrfs_ioctl_vol_args_v2: source, flags, name
 _SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
 _SEARCH_HEADER = struct.Struct("=16xQ4xI")  # offset, length
 _LOOKUP = struct.Struct("=QQ4080s")  # tree, inode, path
@@ -71,6 +73,12 @@ def set_nocow(path: Path) -> None:
         flags = _read_flags(descriptor) & ~_COMPRESSION_FLAGS
         fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags))  # the kernel rejects both changes in one call
         fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags | _NOCOW_FLAG))
+
+
+def snapshot_read_only(subvolume: Path, target: Path) -> None:
+    """Starting a program would double the time for which a restore point pauses its pods."""
+    with opened(subvolume) as source, opened(target.parent) as parent:
+        fcntl.ioctl(parent, _CREATE_SNAPSHOT, bytearray(_SNAPSHOT.pack(source, _READ_ONLY, os.fsencode(target.name))))
 
 
 def find_nested_subvolume(subvolume: Path) -> str:

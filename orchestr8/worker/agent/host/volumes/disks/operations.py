@@ -5,8 +5,8 @@ from __future__ import annotations
 import functools
 import math
 import weakref
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack, asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,11 +25,13 @@ from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
+from orchestr8.worker.agent.host.volumes.disks.together import PreparedSnapshot, take_together
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
 from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
 T = TypeVar("T")
 _THREADS = 4
+_LOCK_SECONDS = 5.0
 _CHANGES_TOO_FAST = (
     "the source has no snapshots, and its files change faster than they can be copied: "
     "move its claim to the class disk, or stop what writes to it"
@@ -52,6 +54,12 @@ class LinuxDisks:
 
     async def create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo:
         return await self._in_thread(self._create_snapshot, request)
+
+    async def create_together(
+        self, group: volume_rpc.SnapshotGroup, keep_step: Callable[[], Awaitable[None]]
+    ) -> list[str]:
+        with volume_failures():  # the thread mostly waits for other nodes, so it takes none of the few slots
+            return await trio.to_thread.run_sync(self._create_together, group, keep_step, limiter=self._upkeep_limiter)
 
     async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         return await self._in_thread(self._list_snapshots, volume)
@@ -157,10 +165,29 @@ class LinuxDisks:
 
     def _create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo:
         with self._directories.lock(request.volume):
-            disk = self._mounted(request.volume)
-            if disk.fs_type != BTRFS:
-                raise VolumeFailed(f"persistentvolume {request.volume!r} uses {disk.fs_type}, which has no snapshots")
-            return snapshots.create_snapshot(disk, request)
+            return snapshots.create_snapshot(self._mounted_for_snapshot(request.volume), request)
+
+    def _create_together(self, group: volume_rpc.SnapshotGroup, keep_step: Callable[[], Awaitable[None]]) -> list[str]:
+        existing, prepared = [], []
+        with ExitStack() as locks:
+            for request in sorted(group.snapshots, key=lambda each: each.volume):  # so that groups cannot deadlock
+                trio.from_thread.check_cancelled()
+                if not (lock := self._directories.lock(request.volume)).acquire(timeout=_LOCK_SECONDS):
+                    continue
+                locks.callback(lock.release)
+                with suppress(OSError, VolumeFailed):
+                    disk = self._mounted_for_snapshot(request.volume)
+                    if snapshots.prepare_snapshot(disk, request) is None:
+                        prepared.append(PreparedSnapshot(disk, request))
+                    else:
+                        existing.append(request.volume)
+            return existing + take_together(prepared, self._directories.root, keep_step)
+
+    def _mounted_for_snapshot(self, volume: str) -> VolumeDisk:
+        disk = self._mounted(volume)
+        if disk.fs_type != BTRFS:
+            raise VolumeFailed(f"persistentvolume {volume!r} uses {disk.fs_type}, which has no snapshots")
+        return disk
 
     def _list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         if volume:

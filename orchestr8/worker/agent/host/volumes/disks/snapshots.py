@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import errno
 import uuid
 from pathlib import Path
 
@@ -24,7 +25,6 @@ import msgspec
 
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.validation import syntax
-from orchestr8.errors import says_disk_is_full
 from orchestr8.rpc.methods.volumes import PERIODIC_PREFIX, SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
 from orchestr8.util.clock import order_after
@@ -61,14 +61,30 @@ def has_snapshot(generation: Path, snapshot_id: str) -> bool:
 
 def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     """Take a snapshot, or return the existing one with the same ID."""
-    marker, existing = _marker(disk.generation, request.id), list_snapshots(disk.generation)
+    if (existing := prepare_snapshot(disk, request)) is not None:
+        return existing
+    take_snapshot(disk, request)
+    return store_snapshot(disk, request)
+
+
+def prepare_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo | None:
+    """Return the existing snapshot with the same ID, or else make way for ``take_snapshot``."""
+    subvolume, existing = _subvolume(disk, request.id), list_snapshots(disk.generation)
     if same := [snapshot for snapshot in existing if snapshot.id == request.id]:
         return same[0]
     if sum(each.automatic == request.automatic for each in existing) >= _SNAPSHOTS_MAX:
         raise VolumeFailed(f"the volume already has {_SNAPSHOTS_MAX} snapshots, which is the limit: delete some first")
-    subvolume = _subvolume(disk, request.id)
     _delete_subvolume(subvolume)
-    _snapshot_current_data(disk, subvolume)
+    return None
+
+
+def take_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> None:
+    """Capture the data. The snapshot exists only after ``store_snapshot``, for which pods need not stay paused."""
+    _snapshot_current_data(disk, _subvolume(disk, request.id))
+
+
+def store_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
+    marker, existing = _marker(disk.generation, request.id), list_snapshots(disk.generation)
     now = dt.datetime.now(dt.UTC)
     order = order_after(now, (each.order for each in existing))
     info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=now, ordered_at=order)
@@ -211,9 +227,9 @@ def trim_automatic(disk: VolumeDisk) -> list[TrimmedSnapshot]:
 def _snapshot_current_data(disk: VolumeDisk, target: Path) -> None:
     _check_has_no_subvolume(disk)
     try:
-        run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, target)
-    except VolumeFailed as error:
-        if not says_disk_is_full(error.message):
+        btrfs.snapshot_read_only(disk.files.parent, target)
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
             raise
         raise VolumeFailed(
             "the volume is too full for a snapshot: delete files, or raise the claim's request"
