@@ -1,4 +1,7 @@
-"""The ordered plan that a release executes. An image, a Compose project and a database each produce one. Pure."""
+"""The objects that a release writes and deletes, in order. Pure.
+
+An image, a Compose project and a database each have such a plan. The steps of master/applications/steps/ execute it.
+"""
 
 from __future__ import annotations
 
@@ -101,13 +104,17 @@ class ReleasePlan(msgspec.Struct, frozen=True, kw_only=True):
     def main_deployment(self) -> Document:
         return self.workload(self.main_key).objects[-1]
 
-    def prerequisites(self) -> list[PlannedWorkload]:
+    def prerequisite_keys(self) -> set[ObjectKey]:
         """Return the workloads that the main one depends on, directly or not. They start before the release command."""
         needed = {self.main_key}
         for each in reversed(self.workloads):
             if each.key in needed:
                 needed.update(dependency.workload for dependency in each.depends_on)
-        return [each for each in self.workloads if each.key in needed and each.key != self.main_key]
+        return needed - {self.main_key}
+
+    def prerequisites(self) -> list[PlannedWorkload]:
+        keys = self.prerequisite_keys()
+        return [each for each in self.workloads if each.key in keys]
 
 
 class PreviewStep(msgspec.Struct):

@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.meta import Object
+from orchestr8.api.workloads.jobs import CronJob
+from orchestr8.applications.boundary import Ref
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.applications.objects import Document
+from orchestr8.applications.plan import object_key
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_object
 
 _KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
 
@@ -19,29 +24,29 @@ async def other_workloads(session: ReleaseSession) -> list[Document]:
         served = session.target(kind).kind
         if session.may(Attributes("list", served.group, served.plural, namespace=session.namespace)):
             found += await session.list_objects(kind)
-    return [each for each in found if (each["kind"], each["metadata"]["name"]) != ("Deployment", session.name)]
+    return [each for each in found if object_key(each) != ("Deployment", session.name)]
 
 
-def follows(workload: Document, name: str) -> bool:
-    return workload["kind"] in FOLLOWER_KINDS and workload["metadata"].get("labels", {}).get(FOLLOWS) == name
+def follows(workload: Object, name: str) -> bool:
+    return workload.kind in FOLLOWER_KINDS and workload.metadata.labels.get(FOLLOWS) == name
 
 
 def outdated_followers(workloads: Sequence[Document], deployment: Document) -> list[Document]:
-    own = (each for each in workloads if follows(each, deployment["metadata"]["name"]))
+    own = (each for each in workloads if follows(as_object(each), object_key(deployment)[1]))
     return [each for each in own if updated_follower(each, deployment) != each]
 
 
 def stale_image_warnings(workloads: Sequence[Document], session: ReleaseSession, image: str, old: str) -> list[str]:
     """Name the containers that use an earlier build, or the image ``old`` that the release has replaced."""
     builds, warnings = f"localhost/{session.namespace}/{session.name}:", []
-    for workload in workloads:
-        name, spec = f"{workload['kind'].lower()}/{workload['metadata']['name']}", workload["spec"]
-        pod = spec.get("jobTemplate", workload)["spec"]["template"]["spec"]
-        for container in (*pod.get("initContainers", ()), *pod["containers"]):
-            used = container.get("image", "")
+    for workload in map(as_object, workloads):
+        name = Ref(workload.kind, workload.metadata.name)
+        pod = (workload.spec.job_template if isinstance(workload, CronJob) else workload).spec.template.spec
+        for container in (*pod.init_containers, *pod.containers):
+            used = container.image or ""
             if used != image and (used.startswith(builds) or (old and used == old)):
                 warnings.append(
                     f"{name} still uses an earlier image of {session.name}. To update it: "
-                    f"orchestr8 set image {name} -n {session.namespace} {container['name']}={image}"
+                    f"orchestr8 set image {name} -n {session.namespace} {container.name}={image}"
                 )
     return warnings

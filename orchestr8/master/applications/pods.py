@@ -16,6 +16,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
+from orchestr8.api.pods.container import Container
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
@@ -49,6 +50,11 @@ Workload = Deployment | DaemonSet | Job
 def find_workload(view: View, namespace: str, key: ObjectKey) -> Workload | None:
     stored = view.stored(key[0], namespace, key[1])
     return stored.obj if stored is not None and isinstance(stored.obj, Workload) else None
+
+
+def main_container_of(workload: Workload) -> Container:
+    containers = workload.spec.template.spec.containers
+    return next((each for each in containers if each.name == workload.metadata.name), containers[0])
 
 
 def newest_replica_set(view: View, deployment: Deployment) -> ReplicaSet | None:

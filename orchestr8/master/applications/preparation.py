@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from orchestr8.api.encoding import codec
 from orchestr8.api.operation import NOTE
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.hosts import HostChange, ingress_hosts
 from orchestr8.applications.objects import Document
@@ -20,19 +22,20 @@ from orchestr8.master.applications.carry_over import carry_over_files
 from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.holds import keep_running_image
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
-from orchestr8.master.applications.planners.base import PlannerInputs
+from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.rehearsal.procedure import rehearse, wants_rehearsal
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
-from orchestr8.master.applications.state import ReleaseState
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.applications.validation import CheckedPlan, check_release
 from orchestr8.master.applications.writing import PlanWriter
 from orchestr8.master.status.operation_checks import record_served
 
 
-async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, ReleaseSites]:
-    """Return the state to commit."""
+async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, ReleaseSites]:
+    """Return the record to commit."""
     if session.checkout is not None:
         session.request = await with_checkout(session, session.checkout)
     request = session.request
@@ -79,9 +82,11 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
     await record_served(session.run, ingress_hosts(plan.live.get(("Ingress", inputs.ingress))))
     if plan.files:
         await PlanWriter(session, planner.plan).write(lambda _: plan.files)
-    own = [each for each in plan.live.values() if DATABASE_LABEL not in each["metadata"].get("labels", ())]
-    was_available = any(has_served(session.view, each) for each in own if each["kind"] in WORKLOAD_KINDS)
-    state = ReleaseState(
+    workloads = (as_object(each) for key, each in plan.live.items() if key[0] in WORKLOAD_KINDS)
+    was_available = any(
+        has_served(session.view, each) for each in workloads if DATABASE_LABEL not in each.metadata.labels
+    )
+    record = ReleaseRecord(
         **msgspec.structs.asdict(planner.inputs),
         main=plan.main,
         hosts=plan.hosts,
@@ -99,7 +104,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseState, Releas
         is_new_site=sites.is_new or not was_available,
         planned_at=session.deps.clock.now(),
     )
-    return state, sites
+    return record, sites
 
 
 async def _check_command(session: ReleaseSession, checked: CheckedPlan) -> tuple[bool, bool]:
@@ -136,11 +141,14 @@ async def _previous_objects(session: ReleaseSession, checked: CheckedPlan) -> li
     removed = ((each.kind, each.name) for each in plan.replaced if each.kind in (*WORKLOAD_KINDS, "Service"))
     files = set(map(object_key, plan.files))
     for key in dict.fromkeys([*keys, *removed]):
-        live = plan.live.get(key)
-        is_kept = live and DATABASE_LABEL in live["metadata"].get("labels", ()) and not session.request.images
-        if live is not None and key not in files and not is_kept:
-            is_service = key in plan.applied and key[0] == "Deployment"
-            previous.append(with_last_served_version(session.view, live) if is_service else live)
+        if key not in plan.live or key in files:
+            continue
+        live = as_object(plan.live[key])
+        if DATABASE_LABEL in live.metadata.labels and not session.request.images:
+            continue
+        if key in plan.applied and isinstance(live, Deployment):
+            live = with_last_served_version(session.view, live)
+        previous.append(codec.to_builtins(live))
     if plan.main:
         previous += followers.outdated_followers(
             await followers.other_workloads(session), checked.results[plan.main_key]

@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.formats.manifests import to_yaml
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.applications.planners.base import PlannerInputs
+from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
 from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request

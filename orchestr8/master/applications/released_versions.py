@@ -92,7 +92,7 @@ def record_versions_step(session: ReleaseSession, state: ReleaseState, view: Vie
     record = {}
     for workload in (each for each in ApplicationMembers(view, namespace, name).workloads if each.kind != "Job"):
         history, key = VersionHistory(view, app, workload), (workload.kind, workload.metadata.name)
-        before = images_of(state.find_previous(*key)) if key in state.restarted else history.images
+        before = images_of(state.previous.find_document(*key)) if key in state.restarted else history.images
         record[history.key] = history.after_release(before, source_files(session, key[1]))
     if record == app.status.released_versions:
         return None

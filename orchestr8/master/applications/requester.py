@@ -8,6 +8,8 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import K
 from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import Document, SpecEdit
 from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
@@ -19,6 +21,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.applications.typed import as_type
 from orchestr8.store.view import View
 
 WRITE_ATTEMPTS = 10
@@ -58,6 +61,10 @@ class RequesterApi:
 
     async def find(self, kind: str, name: str) -> Document | None:
         return await self.client.find(self.target(kind, name))
+
+    async def get(self, cls: type[K], name: str) -> K | None:
+        found = await self.find(cls.__name__, name)
+        return None if found is None else as_type(cls, found)
 
     async def find_each(self, names: Mapping[str, str]) -> dict[str, Document]:
         """Return the objects that exist. The argument and the result are keyed by kind."""
@@ -111,6 +118,10 @@ class RequesterApi:
             except RequestRejected as error:
                 if error.status != 409 or not remaining:
                     raise
+
+    async def edit(self, cls: type[K], name: str, change: Callable[[K], K]) -> None:
+        """Like ``change``, for a typed object."""
+        await self.change(cls.__name__, name, lambda live: codec.to_builtins(change(as_type(cls, live))))
 
 
 def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> ReleaseRequest:

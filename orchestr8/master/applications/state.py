@@ -1,23 +1,33 @@
-"""The stored state of a release, from which another leader resumes or undoes it."""
+"""A committed release: its steps, its position among them, and the data that they share.
+
+A planner chooses the steps (planners/schedules.py). record.py stores what another leader needs to choose them again.
+"""
 
 from __future__ import annotations
 
-import datetime as dt
+import abc
 import enum
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 
+from orchestr8.api.meta import K
+from orchestr8.api.pods.pod import PodTemplateSpec
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import ObjectKey
-from orchestr8.applications.procfile_options import ProcfileOptions
+from orchestr8.applications.plan import ObjectKey, ReleasePlan, object_key
+from orchestr8.applications.release_request import ReleaseResult
 from orchestr8.applications.restore_point import PlannedRestorePoint
-from orchestr8.master.applications.planners.base import PlannerInputs
+from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.state.concealment import conceal, reveal
-from orchestr8.master.storage.health.deleted_claims import EarlierData
+from orchestr8.master.applications.site import ReleaseSites
+from orchestr8.master.applications.typed import as_type
+from orchestr8.master.applications.waiting import WorkloadWaiter
+from orchestr8.master.applications.writing import PlanWriter
 
 
 class ReleaseStage(enum.IntEnum):
-    """The last step that is complete. Repeating the next one is harmless."""
+    """The name of a checkpoint. Every release passes all of them."""
 
     PLANNED = 1
     SNAPSHOTTED = 2
@@ -27,59 +37,112 @@ class ReleaseStage(enum.IntEnum):
     CHECKED = 6
 
 
-class ReleaseState(PlannerInputs, frozen=True, kw_only=True):
-    """It is stored encrypted, because ``random`` becomes a key.
+class Step(abc.ABC):
+    """One action of a release. A new leader repeats all steps since the last checkpoint, which must be harmless."""
 
-    - ``previous``: the objects that the release updates, as they were before.
+    @abc.abstractmethod
+    def describe(self) -> str: ...
+
+    @abc.abstractmethod
+    async def run(self, release: Release) -> None: ...
+
+
+class UndoStep(abc.ABC):
+    """One action of an undo. A new leader repeats all of them."""
+
+    @abc.abstractmethod
+    def describe(self) -> str: ...
+
+    @abc.abstractmethod
+    async def run(self, session: ReleaseSession) -> str | None:
+        """Return a sentence about the version that runs now to end the undo, or None to continue."""
+
+
+@dataclass(frozen=True)
+class Checkpoint(Step):
+    stage: ReleaseStage
+
+    def describe(self) -> str:
+        return f"checkpoint: {self.stage.name.lower().replace('_', ' ')}"
+
+    async def run(self, release: Release) -> None:
+        release.state.position = position_after(release.state.steps, self.stage)
+        await release.save()
+
+
+@dataclass(frozen=True)
+class PreviousVersion:
+    """The objects that the release updates, as they were before. Its pod may be restarting although it has served."""
+
+    documents: list[Document]
+    has_served: bool
+
+    def find_document(self, kind: str, name: str) -> Document | None:
+        return next((each for each in self.documents if object_key(each) == (kind, name)), None)
+
+    def find(self, cls: type[K], name: str) -> K | None:
+        document = self.find_document(cls.__name__, name)
+        return None if document is None else as_type(cls, document)
+
+
+@dataclass(kw_only=True)
+class ReleaseState:
+    """The steps before ``position`` are complete. It only moves at a checkpoint.
+
     - ``restarted``: the workloads that get new pods.
-    - ``restored``: the earlier data that each new claim gets.
-    - ``stops_pods``: the old pod stops before the release command, which needs its volume.
-    - ``breaks_previous``: a rehearsal has shown that the old version fails on the migrated data. It stops first too.
-    - ``was_available``: a version has served, so a failure is undone. Its pod may have been restarting.
-    - ``has_restore_point``: volumes were snapshotted.
-    - ``kept_image``: the image that ran, if it has replaced a version of the request that is held back.
-    - ``error_share``: the share of requests that failed before a release that is to be watched.
+    - ``restore_point``: the point that the release has taken, if it found volumes with snapshots.
     - ``template``: the main pod template as it was written, which reveals a later change by another client.
     """
 
-    stage: ReleaseStage = ReleaseStage.PLANNED
-    main: str = ""
-    hosts: HostChange = HostChange()
-    procfile: ProcfileOptions | None = None
-    previous: list[Document]
-    created: list[ObjectKey] = []
-    restarted: list[ObjectKey] = []
-    restored: dict[str, EarlierData] = {}
-    restore_point: PlannedRestorePoint | None = None
-    changes_pods: bool
-    runs_command: bool
-    stops_pods: bool
-    was_available: bool
-    is_new_site: bool
-    planned_at: dt.datetime
-    breaks_previous: bool = False
-    has_restore_point: bool = False
-    kept_image: str = ""
-    template: Document | None = None
-    error_share: float | None = None
-    site: Document | None = None
-    added_sites: dict[str, Document] = {}
+    steps: Sequence[Step]
+    position: int
+    main: str
+    ingress: str
+    hosts: HostChange
+    previous: PreviousVersion
+    created: list[ObjectKey]
+    restarted: list[ObjectKey]
+    restore_point: PlannedRestorePoint | None
+    template: PodTemplateSpec | None
+    result: ReleaseResult
 
-    def find_previous(self, kind: str, name: str) -> Document | None:
-        return next((each for each in self.previous if (each["kind"], each["metadata"]["name"]) == (kind, name)), None)
+    @property
+    def stage(self) -> ReleaseStage:
+        passed = (each.stage for each in self.steps[: self.position] if isinstance(each, Checkpoint))
+        return max(passed, default=ReleaseStage.PLANNED)
+
+    @property
+    def main_key(self) -> ObjectKey:
+        return "Deployment", self.main
+
+    @property
+    def previous_main(self) -> Deployment | None:
+        return self.previous.find(Deployment, self.main)
+
+    @property
+    def previous_ingress(self) -> Document | None:
+        return self.previous.find_document("Ingress", self.ingress)
+
+    def includes(self, cls: type[Step]) -> bool:
+        return any(isinstance(each, cls) for each in self.steps)
+
+    def has_completed(self, cls: type[Step]) -> bool:
+        return any(isinstance(each, cls) for each in self.steps[: self.position])
 
 
-def load_state(session: ReleaseSession) -> ReleaseState:
-    """Also give the session's request a commit's Procfile options and a kept image, which it was stored without."""
-    state = reveal(session.view, session.run.state(str), ReleaseState)
-    if state.procfile is not None:
-        session.request = state.procfile.add_to(session.request)
-    if state.kept_image:
-        session.keep_image(state.kept_image)
-    return state
+@dataclass(kw_only=True)
+class Release:
+    """The context of a step in one attempt. ``plan`` plans for the present objects, and ``save`` stores the state."""
+
+    session: ReleaseSession
+    state: ReleaseState
+    sites: ReleaseSites
+    waiter: WorkloadWaiter
+    writer: PlanWriter
+    plan: Callable[[], Awaitable[ReleasePlan]]
+    save: Callable[[], Awaitable[None]]
+    ready: dict[ObjectKey, Workload] = field(default_factory=dict)
 
 
-async def store_state(session: ReleaseSession, state: ReleaseState) -> None:
-    """Store the state. The first call commits the operation."""
-    text = conceal(session.view, state, session.deps.names.uid(), compress=state.project is not None)
-    await session.run.commit(text, lambda view: None)
+def position_after(steps: Sequence[Step], stage: ReleaseStage) -> int:
+    return 0 if stage == ReleaseStage.PLANNED else steps.index(Checkpoint(stage)) + 1

@@ -8,14 +8,12 @@ from functools import partial
 
 import trio
 
-from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.operation import RESULT
-from orchestr8.api.pods.pod import ContainerStatus, Pod
+from orchestr8.api.pods.pod import ContainerStatus, Pod, PodTemplateSpec
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import COMPLETED, HEALTHY, STARTED, ObjectKey, PlannedWorkload
 from orchestr8.errors import Conflict
 from orchestr8.master.applications.command import describe_failure
@@ -42,11 +40,15 @@ class WorkloadWaiter:
     """Waits until the session's deadline. ``planned`` are the services of a project, which may wait for each other."""
 
     def __init__(
-        self, session: ReleaseSession, planned: Sequence[PlannedWorkload] = (), restarted: Collection[ObjectKey] = ()
+        self,
+        session: ReleaseSession,
+        planned: Sequence[PlannedWorkload] = (),
+        restarted: Collection[ObjectKey] = (),
+        *,
+        tolerates_crashes: bool = False,
     ) -> None:
         self._session, self._planned = session, {each.key: each for each in planned}
-        up = session.request.up
-        self._tolerates_crashes = up is not None and not up.docker_host  # as in Docker
+        self.tolerates_crashes = tolerates_crashes
         self._restarted = [key for key in restarted if key in self._planned]
         self._running_since: dict[tuple[str, str, int], float] = {}
         self._reported: set[str] = set()
@@ -71,13 +73,13 @@ class WorkloadWaiter:
                 self._session.warn(f"starting {workload.title} without {each.title}: {error.message}")
 
     async def wait(
-        self, key: ObjectKey, condition: str = HEALTHY, container: str = "", *, template: Document | None = None
+        self, key: ObjectKey, condition: str = HEALTHY, container: str = "", *, template: PodTemplateSpec | None = None
     ) -> Workload:
         """Wait for one container, or else until only pods of ``template``, or of the present one, receive requests."""
         session, (kind, name) = self._session, key
         await session.deps.store.read_barrier()
         first, started = find_workload(session.view, session.namespace, key), trio.current_time()
-        if first is None or template not in (None, codec.to_builtins(first)["spec"]["template"]):
+        if first is None or template not in (None, first.spec.template):
             raise TemplateReplaced(name, kind)
         title = self._planned[key].title if key in self._planned else name
         hint = f"orchestr8 why {'deploy' if kind == 'Deployment' else kind.lower()}/{name} -n {session.namespace}"
@@ -100,7 +102,7 @@ class WorkloadWaiter:
                 hint = 'set `restart: "no"` for a service that is meant to exit'
                 raise OperationFailed(f"{title} keeps exiting and being restarted", hint)
             # A Job limits its own retries, and a service may crash only because another one is still starting.
-            is_patient = self._tolerates_crashes or kind == "Job" or bool(starting - {key})
+            is_patient = self.tolerates_crashes or kind == "Job" or bool(starting - {key})
             active = [each for each in pods if not each.has_finished]
             await watch.pause(active, refusal or _describe(workload, active), is_patient=is_patient)
 
@@ -148,7 +150,7 @@ class WorkloadWaiter:
         return trio.current_time() - since if since is not None and status.state and status.state.running else 0
 
     def _is_stable(self, pods: Sequence[Pod]) -> bool:
-        return self._tolerates_crashes or all(
+        return self.tolerates_crashes or all(
             _has_succeeded(status) or self._running_seconds(pod, status) >= _STABLE_SECONDS
             for pod in pods
             if not pod.has_finished
@@ -160,7 +162,7 @@ class WorkloadWaiter:
         """Return whether a new container has failed its health check for as long as Docker allows."""
         return (
             self._is_new(key, pod)
-            and not self._tolerates_crashes
+            and not self.tolerates_crashes
             and any(
                 self._running_seconds(pod, each) >= self._planned[key].unhealthy_seconds.get(each.name, math.inf)
                 for each in pod.status.container_statuses

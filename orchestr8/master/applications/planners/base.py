@@ -3,38 +3,18 @@
 from __future__ import annotations
 
 import abc
-import hmac
+from collections.abc import Collection, Iterable
 
-import msgspec
-
-from orchestr8.api.images.builds import ImageDetails
-from orchestr8.applications.databases.objects import DatabaseRequest
-from orchestr8.applications.facts import ImageFacts
 from orchestr8.applications.hosts import host_warnings
 from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import ReleasePlan
+from orchestr8.applications.plan import ObjectKey, ReleasePlan
 from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.master.applications.planners.inputs import PlannerInputs
+from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
-
-
-class PlannerInputs(msgspec.Struct, frozen=True, kw_only=True):
-    """What a planner has found out before the commit, from which another leader derives the same plan.
-
-    ``random`` is 64 secret hexadecimal digits, which become keys and passwords.
-    """
-
-    random: str
-    image: str = ""
-    details: ImageDetails | None = None
-    image_facts: ImageFacts | None = None
-    project: ReleasePlan | None = None
-    databases: list[DatabaseRequest] = []
-    outdated_imports: list[str] = []
-    ingress: str = ""
-
-    def secret(self, purpose: str) -> bytes:
-        return hmac.digest(self.random.encode(), purpose.encode(), "sha256")
+from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
+from orchestr8.master.applications.waiting import WorkloadWaiter
 
 
 class Planner(abc.ABC):
@@ -52,6 +32,21 @@ class Planner(abc.ABC):
     @abc.abstractmethod
     async def plan(self) -> ReleasePlan:
         """Return the plan for the objects as they are now, so that the changes of other clients are kept."""
+
+    async def plan_again(self, state: ReleaseState) -> ReleasePlan:
+        """Return the plan after the commit, when the release may have changed the objects itself."""
+        return await self.plan()
+
+    @abc.abstractmethod
+    def steps(self, record: ReleaseRecord) -> list[Step]:
+        """Return all steps after the commit, including those that are complete."""
+
+    @abc.abstractmethod
+    def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
+        """Return the steps that take back whatever the release may have changed up to its next checkpoint."""
+
+    def waiter(self, session: ReleaseSession, restarted: Collection[ObjectKey]) -> WorkloadWaiter:
+        return WorkloadWaiter(session)
 
     def warnings(self, plan: ReleasePlan, checked: list[Document]) -> list[str]:
         """Return the effects that the user may not expect. ``checked`` are the plan's objects with their defaults."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Iterable
 from functools import partial
 
 from msgspec.structs import replace
@@ -50,9 +51,14 @@ from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound
 from orchestr8.master.applications.build import build_image
 from orchestr8.master.applications.facts import find_image_facts, read_facts
 from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.planners.schedules import container_steps
+from orchestr8.master.applications.planners.undo_schedules import container_undo_steps
 from orchestr8.master.applications.pods import find_loaded_image
+from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
+from orchestr8.master.applications.steps.migration import StopDeployment
 from orchestr8.master.operations.requested import OperationFailed
 
 
@@ -120,6 +126,19 @@ class ContainerPlanner(Planner):
         if app.edit:
             await self._add_edit(plan, app.edit)
         return plan
+
+    async def plan_again(self, state: ReleaseState) -> ReleasePlan:
+        """The plan keeps the live number of replicas, which is zero after the release's own stop."""
+        plan, before = await self.plan(), state.previous_main
+        if before and state.includes(StopDeployment) and self.request.application.replicas is None:
+            plan.main_deployment()["spec"]["replicas"] = before.spec.replicas
+        return plan
+
+    def steps(self, record: ReleaseRecord) -> list[Step]:
+        return container_steps(self.request, record)
+
+    def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
+        return container_undo_steps(self.request.application, state)
 
     def _volume_paths(self, live: Document | None) -> tuple[list[str], list[str]]:
         """Return the image's VOLUME paths, and the ephemeral paths. The Deployment remembers both."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -15,8 +15,10 @@ from orchestr8.applications.image_volumes import mounts_by_path, volume_paths
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.plan import COMPLETED, Dependency, PlannedWorkload, ReleasePlan, Removal, images_of
 from orchestr8.master.applications.facts import find_image_facts
-from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.planners.stored_plan import StoredPlanner
+from orchestr8.master.applications.planners.undo_schedules import project_undo_steps
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.state import ReleaseState, UndoStep
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.application_members import ApplicationMembers
 
@@ -32,7 +34,7 @@ def _check_no_new_volume(namespace: str, workload: Document, image: str, declare
             )
 
 
-class ImageUpdatePlanner(Planner):
+class ImageUpdatePlanner(StoredPlanner):
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         """A Job with a new image may be a migration, so it runs again before the servers change."""
         assert session is not None, "users cannot request an update, so it has no preview"
@@ -61,8 +63,7 @@ class ImageUpdatePlanner(Planner):
         return await self.plan()
 
     async def plan(self) -> ReleasePlan:
-        plan = self.inputs.project
-        assert plan is not None
+        plan = self.stored_plan
         keys = [("Ingress", self.inputs.ingress), *(each.key for each in plan.workloads)]
         live = {key: found for key in keys if (found := await self.api.find(*key))}
         workloads = []
@@ -77,3 +78,7 @@ class ImageUpdatePlanner(Planner):
                         document["spec"]["replicas"] = planned["spec"]["replicas"]
             workloads.append(replace(each, objects=[document]))
         return replace(plan, workloads=workloads, live=live)
+
+    def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
+        """A new Job stays, because the next update copies it."""
+        return project_undo_steps(self.request.application, self.stored_plan, state, removable=())

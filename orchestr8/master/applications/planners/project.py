@@ -37,14 +37,16 @@ from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.applying import apply_object, naming_object
 from orchestr8.master.applications.build import build_image, last_builds
 from orchestr8.master.applications.planners import project_checks
-from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.planners.conversion import convert_project
 from orchestr8.master.applications.planners.database import with_databases
 from orchestr8.master.applications.planners.generated_secrets import missing_secrets
 from orchestr8.master.applications.planners.project_images import ImageFindings, ProjectImages, describe_unsaved_data
+from orchestr8.master.applications.planners.stored_plan import StoredPlanner
+from orchestr8.master.applications.planners.undo_schedules import project_undo_steps
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.state import ReleaseState, UndoStep
 from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
@@ -55,7 +57,7 @@ _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
 _UNKEYED_DIGEST_CHARS = 10
 
 
-class ProjectPlanner(Planner):
+class ProjectPlanner(StoredPlanner):
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         api, source = self.api, self.request.project
         assert source is not None
@@ -113,12 +115,16 @@ class ProjectPlanner(Planner):
         return replace(current, files=[*secrets, *plan.files], live=self._live | current.live)
 
     async def plan(self) -> ReleasePlan:
-        plan = self.inputs.project
-        assert plan is not None
+        plan = self.stored_plan
         live = await self.api.find_each(dict(map(object_key, plan.site)))
         site = [frontend.updated_object(each, live.get(each["kind"]), plan.hosts) for each in plan.site]
         plan = replace(plan, site=site, live={object_key(each): each for each in live.values()})
         return await with_databases(self.api, plan, self.inputs)
+
+    def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
+        """The project loses its new services. A removed Job runs again with the next deploy."""
+        removable = set(map(object_key, self.stored_plan.objects))
+        return project_undo_steps(self.request.application, self.stored_plan, state, removable)
 
     async def _conversion_request(self, source: ProjectRequest) -> ConversionRequest:
         api = self.api

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.compose.objects import ingress_name
-from orchestr8.master.applications.planners.base import Planner, PlannerInputs
+from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.planners.compose_up import ComposeUpPlanner
 from orchestr8.master.applications.planners.container import ContainerPlanner
 from orchestr8.master.applications.planners.database import DatabasePlanner
 from orchestr8.master.applications.planners.images import ImageUpdatePlanner
+from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.project import ProjectPlanner
 from orchestr8.master.applications.requester import RequesterApi
 
@@ -15,6 +17,8 @@ from orchestr8.master.applications.requester import RequesterApi
 def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlannerInputs) -> Planner:
     if request.images and not request.application.image:
         return ImageUpdatePlanner(api, request, inputs)
+    if request.up is not None:
+        return ComposeUpPlanner(api, request, inputs)
     if request.project is not None or inputs.project is not None:  # a commit's request does not say what it holds
         return ProjectPlanner(api, request, inputs)
     return (DatabasePlanner if request.database else ContainerPlanner)(api, request, inputs)

@@ -27,6 +27,7 @@ from orchestr8.master.applications.rehearsal.copy import CopySession
 from orchestr8.master.applications.rehearsal.pages import PageClient
 from orchestr8.master.applications.rehearsal.part import choose_part
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.applications.updates import is_from_registry
 from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.applications.waiting import WorkloadWaiter
@@ -67,7 +68,9 @@ def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan) -> bool:
         return False
     if session.request.up is not None:
         session.warn("`compose up` does not rehearse a release: only `deploy` does")
-    elif any(has_served(session.view, each) for key, each in checked.plan.live.items() if key[0] in WORKLOAD_KINDS):
+    elif any(
+        has_served(session.view, as_object(each)) for key, each in checked.plan.live.items() if key[0] in WORKLOAD_KINDS
+    ):
         return True
     else:
         session.run.print(NOTE, "No release has served yet, so rehearsals begin with the next one.")

@@ -1,0 +1,32 @@
+"""The base of the planners that release several services together."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from orchestr8.applications.plan import ObjectKey, ReleasePlan
+from orchestr8.master.applications.planners.base import Planner
+from orchestr8.master.applications.planners.schedules import project_steps
+from orchestr8.master.applications.record import ReleaseRecord
+from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.state import Step
+from orchestr8.master.applications.waiting import WorkloadWaiter
+from orchestr8.master.clones.record import find_production
+
+
+class StoredPlanner(Planner):
+    """``prepare`` stores the plan in the inputs, because another leader could not derive it again."""
+
+    retries_pods = True
+
+    @property
+    def stored_plan(self) -> ReleasePlan:
+        assert self.inputs.project is not None
+        return self.inputs.project
+
+    def steps(self, record: ReleaseRecord) -> list[Step]:
+        is_preview = bool(find_production(self.api.view, self.api.namespace))
+        return project_steps(self.stored_plan, record, retries_pods=self.retries_pods, is_preview=is_preview)
+
+    def waiter(self, session: ReleaseSession, restarted: Collection[ObjectKey]) -> WorkloadWaiter:
+        return WorkloadWaiter(session, self.stored_plan.workloads, restarted)

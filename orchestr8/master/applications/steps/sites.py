@@ -1,0 +1,117 @@
+"""The steps that route the host names and check the site. A main Deployment without replicas is not checked."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from orchestr8.api.operation import RESULT
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.hosts import HostChange, ingress_hosts, removes_host
+from orchestr8.applications.objects import Document
+from orchestr8.master.applications import rollout
+from orchestr8.master.applications.pods import main_container_of
+from orchestr8.master.applications.site import ReleaseSites
+from orchestr8.master.applications.state import Release, Step
+from orchestr8.master.ingress.outages import end_outage
+from orchestr8.master.operations.requested import OperationFailed
+
+
+class WriteSiteEarly(Step):
+    """An Ingress that loses a name waits, because another namespace could take that name before an undo."""
+
+    def describe(self) -> str:
+        return "write the site, unless it loses a host name"
+
+    async def run(self, release: Release) -> None:
+        state = release.state
+        waits = state.previous.has_served and removes_host(state.hosts, state.previous_ingress)
+        await release.writer.write(lambda plan: (each for each in plan.site if each["kind"] != "Ingress" or not waits))
+
+
+class WriteSite(Step):
+    def describe(self) -> str:
+        return "write the site"
+
+    async def run(self, release: Release) -> None:
+        await release.writer.write(lambda plan: plan.site)
+
+
+class WaitForServiceRules(Step):
+    def describe(self) -> str:
+        return "wait until the old pods get no requests"
+
+    async def run(self, release: Release) -> None:
+        if release.state.previous.has_served and not _is_scaled_to_zero(release):
+            await rollout.wait_for_service_rules(release.session)
+
+
+@dataclass(frozen=True)
+class CheckSite(Step):
+    """``health_advice`` says how to declare a health check. ``other_sites`` has the name and host of more Ingresses."""
+
+    health_advice: str
+    other_sites: Sequence[tuple[str, str]] = ()
+
+    def describe(self) -> str:
+        return "check the site"
+
+    async def run(self, release: Release) -> None:
+        session, state, sites = release.session, release.state, release.sites
+        if not sites.host or _is_scaled_to_zero(release):
+            return
+        added = await self._check_added_hosts(release)
+        report, server_error = await sites.wait_until_served(session, sites.host)
+        session.warn(*report["problems"][state.ingress])
+        if server_error and state.restarted and not _has_health_check(release):
+            message = f"{session.name} has started, but {server_error}"
+            raise OperationFailed(message, f"fix the application, or {self.health_advice}")
+        if server_error:
+            session.warn(server_error)
+        else:
+            await end_outage(session.deps, session.namespace, sites.host)
+        state.result = replace(state.result, site=report, added_sites=added)
+
+    async def _check_added_hosts(self, release: Release) -> dict[str, Document]:
+        """A name that was served before must not fail the release, as its DNS record may have moved elsewhere."""
+        session, state, sites = release.session, release.state, release.sites
+        known = (sites.host, *ingress_hosts(state.previous_ingress))
+        added = {
+            host: (await sites.wait_until_served(session, host))[0] for host in state.hosts.served if host not in known
+        }
+        for name, host in self.other_sites:
+            is_changed = ("Ingress", name) in state.created or state.previous.find_document("Ingress", name)
+            if is_changed or state.result.is_new_site:
+                await (other := ReleaseSites(session, name)).check(HostChange(host))
+                added[host], server_error = await other.wait_until_served(session, host)
+                session.warn(*filter(None, [server_error]))
+        return added
+
+
+class PrintAddress(Step):
+    def describe(self) -> str:
+        return "print the address, unless there is a site"
+
+    async def run(self, release: Release) -> None:
+        session, main = release.session, release.ready[release.state.main_key]
+        if release.sites.host or _is_scaled_to_zero(release):
+            return
+        text = "It has no Service. If it listens on a port, add --port."
+        if ports := main_container_of(main).ports:
+            address = f"{main.metadata.name}.{session.namespace}:{ports[0].container_port}"
+            text = f"Pods can reach it at {address}. To serve HTTPS, add --host."
+        session.run.print(RESULT, text)
+
+
+def _is_scaled_to_zero(release: Release) -> bool:
+    main = release.ready.get(release.state.main_key)
+    return isinstance(main, Deployment) and not main.spec.replicas
+
+
+def _has_health_check(release: Release) -> bool:
+    """An open port says nothing about the application's health."""
+    main = release.ready.get(release.state.main_key)
+    probe = main_container_of(main).readiness_probe if main is not None else None
+    return probe is not None and probe.tcp_socket is None
