@@ -113,6 +113,21 @@ async def test_deletion_keeps_what_a_neighbour_uses(tmp_path, autojump_clock, co
         assert fingerprint(cluster, "blog") == before
 
 
+async def test_a_release_keeps_an_old_file_that_a_neighbour_uses(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        web = {"image": cluster.push("registry.test/shop:1")}
+        configs = {name: {"content": name} for name in ("menu", "own")}
+        services = {"web": web, "old": web | {"configs": ["menu", "own"]}}
+        await cluster.run(projects.deploy(tmp_path, services, configs=configs))
+        menu, own = sorted(existing(cluster, "ConfigMap") - {"kube-root-ca.crt"})
+        await deploy_blog(cluster)
+        patch = {"spec": {"template": {"spec": {"volumes": [{"name": "menu", "configMap": {"name": menu}}]}}}}
+        await cluster.run(f"patch deploy blog -p '{json.dumps(patch)}'")
+        projects.deploy(tmp_path, {"web": web})
+        await cluster.run(f"compose -f {tmp_path}/compose.yaml -p shop -n default up --remove-orphans")
+        assert existing(cluster, "ConfigMap") & {menu, own} == {menu}
+
+
 async def test_a_release_holds_only_its_own_database(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster, trio.open_nursery() as nursery:
         await create_databases(cluster, "orders", "posts")

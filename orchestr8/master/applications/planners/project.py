@@ -14,6 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.applications.boundary import Ref
 from orchestr8.applications.followed_images import RunningPins
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.names import PROJECT_LABEL, object_name
@@ -51,6 +52,7 @@ from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.pushed_hosts import check_pushed_hosts, rerouted_hosts
+from orchestr8.master.state.boundaries import boundaries_in
 
 _KINDS = (*WORKLOAD_KINDS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
 _ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
@@ -89,7 +91,7 @@ class ProjectPlanner(StoredPlanner):
         await project_checks.check_conversion(api, conversion, self._live)
         conversion = await self._with_images(session, source, conversion)
         update = ProjectUpdate(conversion, self._live, _files_of_revisions(api), source.up)
-        plan = update.plan()
+        plan = _without_shared_leftovers(api, update.plan())
         api.warn(*update.warnings())
         await project_checks.check_plan(api, source.name, plan, self._live)
         for each in plan.workloads:
@@ -249,6 +251,14 @@ async def _list_labelled(api: RequesterApi, kinds: Iterable[str], selector: str)
     may_list = api.may(Attributes("list", "networking.k8s.io", "ingresses", namespace=api.namespace))
     lists = [await api.list_objects(each, labelSelector=selector) for each in kinds if each != "Ingress" or may_list]
     return {object_key(each): each for found in lists for each in found if not each["metadata"].get("ownerReferences")}
+
+
+def _without_shared_leftovers(api: RequesterApi, plan: ReleasePlan) -> ReleasePlan:
+    """Keep the files that the project no longer needs, but a neighbour does."""
+    boundaries = boundaries_in(api.view, api.namespace)
+    refs = {each: Ref(each.kind, each.name) for each in plan.leftovers}
+    unshared = [each for each, ref in refs.items() if not boundaries.other_users(ref, boundaries.owner_of(ref))]
+    return replace(plan, leftovers=unshared)
 
 
 def _files_of_revisions(api: RequesterApi) -> set[ObjectKey]:
