@@ -44,6 +44,9 @@ class NoDisks:
     async def trim_automatic(self, volume: str) -> list[Any]:
         return await self.list_snapshots(volume)
 
+    def holds_snapshots(self, volume: str) -> bool:
+        return False
+
     async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
         await trio.sleep(seconds)
         return False

@@ -44,7 +44,7 @@ async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[
         assignments=lambda: SimpleNamespace(volumes=lambda: [volume], volume=lambda name: volume),
         outbox=SimpleNamespace(
             volume=lambda report: sent.append(report.what),
-            event=lambda regarding, kind, reason, message, purged: sent.append((kind, reason)),
+            event=lambda regarding, kind, reason, message, purged=None: sent.append((kind, reason)),
         ),
     )
     async with trio.open_nursery() as nursery:

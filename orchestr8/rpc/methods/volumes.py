@@ -22,6 +22,7 @@ USAGE_PAGE_NAMES = 1_000
 
 PERIODIC_PREFIX = "periodic-"  # of the snapshots that a node takes by itself while a volume changes
 SCOPE = "scope"  # key in the note of a restore point: whose point it is, such as app/shop
+RESTORES = "restores"  # key in the note of the point that undoes a rollback: what that rollback restores
 
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -86,7 +87,7 @@ class SnapshotReference(msgspec.Struct, frozen=True, kw_only=True, rename="camel
 
 class SnapshotRequest(SnapshotReference, frozen=True, kw_only=True):
     automatic: bool = False  # the node deletes such snapshots when it needs room
-    note: dict[str, str] = {}  # the node returns it without interpreting it
+    note: dict[str, str] = {}  # the node reads only SCOPE and RESTORES, and names the workload in events
 
 
 class SnapshotGroup(msgspec.Struct, frozen=True):

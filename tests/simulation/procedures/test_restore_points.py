@@ -53,6 +53,21 @@ async def test_a_failed_snapshot_stops_a_migration_of_its_own_application_only(t
         assert ":2@" in images(cluster, "shop")[0]
 
 
+async def test_a_point_has_the_claim_that_a_release_is_first_to_use_and_no_neighbours(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.apply(CLAIM)
+        await cluster.run(container(cluster, 1, "wiki"))
+        web = {"image": cluster.push("registry.test/shop:1")}
+        migrate = web | {"command": ["sh", "-c", MIGRATE], "volumes": ["data:/data"]}
+        waits = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+        with_job = {"migrate": migrate, "web": web | waits}
+        for services in (with_job, {"web": web}, with_job):
+            await cluster.run(deploy(tmp_path, services, volumes=VOLUMES))
+        assert cluster.storage.last_restore_point("data") == ["migrated"] != cluster.storage.read("data")
+        with pytest.raises(ValueError, match="not enough values"):
+            cluster.storage.last_restore_point("wiki-data")
+
+
 @pytest.mark.parametrize("entrance", ["deploy", "up", pytest.param("update", marks=pytest.mark.slow)])
 async def test_a_failed_snapshot_stops_a_job(tmp_path, autojump_clock, monkeypatch, full, entrance):
     def services(tag):

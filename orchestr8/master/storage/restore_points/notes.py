@@ -21,7 +21,7 @@ from orchestr8.api.workloads.revision_list import Revision, check_claims, revisi
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.boundary import DATABASE, Boundaries, Ref, Scope
 from orchestr8.master.state.boundaries import boundaries_in
-from orchestr8.rpc.methods.volumes import SCOPE, SnapshotInfo
+from orchestr8.rpc.methods.volumes import RESTORES, SCOPE, SnapshotInfo
 from orchestr8.store.view import View
 from orchestr8.util.clock import order_after
 
@@ -122,7 +122,7 @@ def without_neighbours(snapshots: Iterable[SnapshotInfo], scope: Scope) -> list[
 
     def is_neighbours(each: SnapshotInfo) -> bool:
         other = recorded_scope(each)
-        return not (other is None or other.kind == DATABASE or _share_points(other, scope) or "restores" in each.note)
+        return not (other is None or other.kind == DATABASE or _share_points(other, scope) or RESTORES in each.note)
 
     return [each for each in snapshots if not is_neighbours(each)]
 
@@ -138,7 +138,7 @@ def can_share(snapshots: Sequence[Sequence[SnapshotInfo]], workload: Workload, n
     return (
         first is not None
         and all(each is not None and each.id == first.id for each in newest)
-        and "restores" not in first.note  # a rollback has replaced the data since then
+        and RESTORES not in first.note  # a rollback has replaced the data since then
         and first.note["workload"] != name_of(workload)
         and fingerprint(workload) in fingerprints_in(first)
         and dt.timedelta() <= now - taken_at(first) <= SHARING_WINDOW

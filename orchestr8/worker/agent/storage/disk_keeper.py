@@ -2,6 +2,7 @@
 
 A volume that runs low on space first loses its oldest automatic snapshots, and is then compacted. The other order would
 free nothing, because a snapshot holds the overwritten data too. A volume that is about to grow keeps its snapshots.
+All volumes get their periodic snapshots at the same tick, so that an application's files and database agree closely.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ class DiskKeeper:
 
     async def _keep(self, name: str) -> None:
         """Return after a failure too, so that the next resync starts again."""
+        is_reported = False
         try:
             with raising(VolumeFailed, "the upkeep of a volume", VolumeFailed, volume=name):
                 while (volume := self._context.assignments().volume(name)) is not None and layout_of(volume).fs_type:
@@ -56,10 +58,13 @@ class DiskKeeper:
                     if BUSY not in volume.metadata.annotations:
                         for trimmed in () if self._awaits_growth(volume) else await self._disks.trim_automatic(name):
                             self._record_deletion(volume, trimmed)
+                        if self._disks.holds_snapshots(name) and not is_reported:
+                            self._report_hold(volume)
+                        is_reported = self._disks.holds_snapshots(name)
                         await self._report_layout(volume)
                         await self._snapshot_if_due(volume)
                     await self._disks.compact(name)
-                    await self._disks.wait_until_low_on_space(name, _RESYNC_SECONDS)
+                    await self._disks.wait_until_low_on_space(name, next_tick(_RESYNC_SECONDS) - trio.current_time())
         except VolumeFailed as error:
             get_logger().warning("failed to free space in a volume", volume=name, why=error.message)
         finally:
@@ -74,7 +79,7 @@ class DiskKeeper:
         last_version, due = self._next_snapshots.get(name, ("", 0.0))
         if version == last_version and trio.current_time() < due:
             return
-        self._next_snapshots[name] = version, trio.current_time() + PERIODIC_SNAPSHOT_SECONDS
+        self._next_snapshots[name] = version, next_tick(PERIODIC_SNAPSHOT_SECONDS)
         try:
             await self._disks.take_periodic(name)
         except VolumeFailed as error:
@@ -98,6 +103,14 @@ class DiskKeeper:
         if is_outdated is not None and is_outdated != is_recorded:
             what = OUTDATED_LAYOUT if is_outdated else CURRENT_LAYOUT
             self._context.outbox.volume(VolumeDirectoryReport(meta.name, meta.uid, what))
+
+    def _report_hold(self, volume: PersistentVolume) -> None:
+        regarding = EventSubject("PersistentVolume", volume.metadata.name, uid=volume.metadata.uid)
+        message = (
+            "New files are filling the volume. It keeps its recent snapshots for now, even if writes fail. Within an "
+            "hour, delete those files, roll back, or raise the claim's storage request"
+        )
+        self._context.outbox.event(regarding, "Warning", "SnapshotsHeld", message)
 
     def _record_deletion(self, volume: PersistentVolume, trimmed: TrimmedSnapshot) -> None:
         meta = volume.metadata

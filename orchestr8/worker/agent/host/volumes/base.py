@@ -185,6 +185,10 @@ class DiskHost(Protocol):
         """Delete and return the automatic snapshots that are too many or that fill the volume."""
         ...
 
+    def holds_snapshots(self, volume: str) -> bool:
+        """Return whether the last ``trim_automatic`` kept snapshots in spite of a pod that fills the volume."""
+        ...
+
     async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
         """Return True as soon as ``trim_automatic`` and ``compact`` must run, or False after ``seconds``."""
         ...

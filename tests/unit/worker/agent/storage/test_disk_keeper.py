@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections import defaultdict
 from types import SimpleNamespace
 
 import pytest
 import trio
 
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.rpc.methods.volumes import SnapshotInfo, TrimmedSnapshot
@@ -28,6 +29,9 @@ class FullDisk:
     async def trim_automatic(self, volume):
         deleted, self.snapshots = self.snapshots, []
         return [TrimmedSnapshot(each, for_space=True) for each in deleted]
+
+    def holds_snapshots(self, volume):
+        return False
 
     async def wait_until_low_on_space(self, volume, seconds):
         await trio.sleep(seconds)
@@ -66,3 +70,16 @@ async def test_volume_that_asks_to_grow_keeps_its_snapshots_until_it_is_clear_th
     assert reasons == []
     await trio.sleep(12)
     assert reasons == [storage.RESTORE_POINT_DELETED]
+
+
+async def test_volumes_get_their_periodic_snapshots_at_the_same_tick(nursery, autojump_clock, monkeypatch):
+    async def take_periodic(disks, name):
+        times[name].append(trio.current_time())
+
+    times = defaultdict(list)
+    monkeypatch.setattr(FullDisk, "take_periodic", take_periodic)
+    for name in ("files", "database"):
+        keep(nursery, with_metadata(VOLUME, name=name), dt.timedelta())
+        await trio.sleep(42)
+    await trio.sleep(600)
+    assert times["files"][-2:] == times["database"][-2:] == pytest.approx([300, 600])

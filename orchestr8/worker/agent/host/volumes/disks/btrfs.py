@@ -20,10 +20,12 @@ PLACEHOLDER_INODE = 2  # the empty directory that a snapshot has in place of a n
 _GET_FLAGS, _SET_FLAGS, _FIEMAP = 0x80086601, 0x40086602, 0xC020660B
 _TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
 _FILE_SYSTEM_INFO, _CREATE_SNAPSHOT = 0x8400941F, 0x50009417
+_START_COMMIT, _WAIT_FOR_COMMIT = 0x80089418, 0x40089416
 _READ_ONLY = 2
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
 _OWN_TREE, _ROOT_TREE, _TOP_INODE, _ORPHANS = 0, 1, 256, _LAST - 4
+_INODE_ITEM = 1
 _ORPHAN_ITEM = 48
 _EXTENT_DATA = 108
 _ROOT_ITEM = 132
@@ -36,9 +38,10 @@ _FLAGS = struct.Struct("=I4x")
 _INFO = struct.Struct("=16x16s992x")  # struct btrfs_ioctl_fs_info_args: the UUID
 _SNAPSHOT = struct.Struct("=q8xQ32x4040s")  # struct btrfs_ioctl_vol_args_v2: source, flags, name
 _SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
-_SEARCH_HEADER = struct.Struct("=16xQ4xI")  # offset, length
+_SEARCH_HEADER = struct.Struct("=8xQQII")  # object, offset, type, length
 _LOOKUP = struct.Struct("=QQ4080s")  # tree, inode, path
 _ROOT = struct.Struct("<295xQ")  # struct btrfs_root_item: ctransid
+_INODE = struct.Struct("<Q16xQ")  # struct btrfs_inode_item: generation, nbytes
 _REFERENCE = struct.Struct("<Q10x")  # struct btrfs_root_ref: the directory; the name follows
 _FILE_EXTENT = struct.Struct("<16xB3xB4Q")  # struct btrfs_file_extent_item, unless its data is inline
 _RANGE = struct.Struct("=3QI20x")  # struct btrfs_ioctl_defrag_range_args: start, length, flags, threshold
@@ -55,6 +58,21 @@ class ExtentPart(NamedTuple):
     extent_offset: int
     extent_bytes: int
     is_written: bool
+
+
+class Inode(NamedTuple):
+    """A file. Its ``number`` can be reused, but not together with its ``generation``."""
+
+    number: int
+    generation: int
+    used_bytes: int
+
+
+class _Item(NamedTuple):
+    object_id: int
+    offset: int
+    kind: int
+    content: bytes
 
 
 @contextlib.contextmanager
@@ -96,6 +114,34 @@ def read_last_change(subvolume: Path) -> int:
     with opened(subvolume) as descriptor:
         tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
         return max(int(_ROOT.unpack_from(item)[0]) for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_ITEM))
+
+
+def commit(mount_point: Path) -> None:
+    """Bring the trees up to date with the data on disk. Unlike a sync, this does not write the page cache."""
+    with opened(mount_point) as descriptor:
+        fcntl.ioctl(descriptor, _WAIT_FOR_COMMIT, fcntl.ioctl(descriptor, _START_COMMIT, bytes(8)))
+
+
+def list_changed_inodes(descriptor: int, transaction: int) -> Iterator[Inode]:
+    """Yield a subvolume's files that have changed since a transaction, and some that are stored beside them.
+
+    The kernel skips the older parts of the tree, so the time does not depend on the number of unchanged files.
+    """
+    number = _TOP_INODE
+    while number < _ORPHANS and (
+        batch := _search_once(descriptor, _OWN_TREE, (number, _ORPHANS), _INODE_ITEM, (0, 0), transaction)
+    ):
+        yield from (
+            Inode(each.object_id, *_INODE.unpack_from(each.content)) for each in batch if each.kind == _INODE_ITEM
+        )
+        number = batch[-1].object_id + 1  # skips the rest of a large file's extents
+
+
+def find_inode(descriptor: int, other: Inode) -> Inode | None:
+    """Return the same file as it is in this subvolume, given a file of one of its snapshots or of its source."""
+    items = _search(descriptor, _OWN_TREE, other.number, _INODE_ITEM, 0, 1)
+    found = (Inode(other.number, *_INODE.unpack_from(item)) for _, item in items)
+    return next((each for each in found if each.generation == other.generation), None)
 
 
 def is_deleting_subvolumes(mount_point: Path) -> bool:
@@ -165,15 +211,21 @@ def _search(
     descriptor: int, tree: int, object_id: int, kind: int, start: int = 0, end: int = _LAST
 ) -> Iterator[tuple[int, bytes]]:
     """Yield the offset and the content of an object's items of one kind."""
-    offset = start - 1
-    while offset + 1 < end:
-        key = _SEARCH_KEY.pack(tree, object_id, object_id, offset + 1, end - 1, 0, _LAST, kind, kind, _ARGUMENT_BYTES)
-        buffer = bytearray(key.ljust(_ARGUMENT_BYTES, b"\0"))
-        fcntl.ioctl(descriptor, _TREE_SEARCH, buffer)
-        count, position = _SEARCH_KEY.unpack_from(buffer)[-1], _SEARCH_KEY.size
-        if not count:
-            return
-        for _ in range(count):
-            offset, length = _SEARCH_HEADER.unpack_from(buffer, position)
-            position += _SEARCH_HEADER.size + length
-            yield offset, bytes(buffer[position - length : position])
+    while start < end and (batch := _search_once(descriptor, tree, (object_id, object_id), kind, (start, end - 1))):
+        yield from ((each.offset, each.content) for each in batch)
+        start = batch[-1].offset + 1
+
+
+def _search_once(
+    descriptor: int, tree: int, objects: tuple[int, int], kind: int, offsets: tuple[int, int], transaction: int = 0
+) -> list[_Item]:
+    """Return the first items between two keys. Between different objects, they include those of other kinds."""
+    key = _SEARCH_KEY.pack(tree, *objects, *offsets, transaction, _LAST, kind, kind, _ARGUMENT_BYTES)
+    buffer = bytearray(key.ljust(_ARGUMENT_BYTES, b"\0"))
+    fcntl.ioctl(descriptor, _TREE_SEARCH, buffer)
+    items, position = [], _SEARCH_KEY.size
+    for _ in range(_SEARCH_KEY.unpack_from(buffer)[-1]):
+        object_id, offset, found_kind, length = _SEARCH_HEADER.unpack_from(buffer, position)
+        position += _SEARCH_HEADER.size + length
+        items.append(_Item(object_id, offset, found_kind, bytes(buffer[position - length : position])))
+    return items

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import math
 import weakref
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager, nullcontext, suppress
 from pathlib import Path
@@ -26,6 +27,7 @@ from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
 from orchestr8.worker.agent.host.volumes.disks.together import PreparedSnapshot, take_together
+from orchestr8.worker.agent.host.volumes.disks.trimming import SnapshotTrimmer
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
 from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
@@ -45,6 +47,7 @@ class LinuxDisks:
         # Each volume has at most one such call. It can be long or frozen, and must not delay the other volumes.
         self._upkeep_limiter = trio.CapacityLimiter(math.inf)
         self._space = SpaceMonitor()
+        self._trimmers: dict[str, SnapshotTrimmer] = defaultdict(SnapshotTrimmer)
         # A repeated request waits for the first, and then finds the volume. Other volumes must not wait, because a pod
         # can stall the copy of its files.
         self._clone_locks: weakref.WeakValueDictionary[str, trio.Lock] = weakref.WeakValueDictionary()
@@ -78,6 +81,9 @@ class LinuxDisks:
 
     async def trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         return await self._in_upkeep_thread(self._trim_automatic, volume)
+
+    def holds_snapshots(self, volume: str) -> bool:
+        return (trimmer := self._trimmers.get(volume)) is not None and trimmer.is_holding
 
     async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
         # A cancel scope would leave a thread behind each time while the device is frozen.
@@ -227,13 +233,15 @@ class LinuxDisks:
 
     def _trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         with self._directories.lock(volume):
-            disk = self._mounted_btrfs(volume)
-            return snapshots.trim_automatic(disk) if disk is not None else []
+            if (disk := self._mounted_btrfs(volume)) is not None:
+                return self._trimmers[volume].trim(disk)
+            self._trimmers.pop(volume, None)
+            return []
 
     def _take_periodic(self, volume: str) -> None:
         with self._directories.lock(volume):
             if (disk := self._mounted_btrfs(volume)) is not None:
-                snapshots.take_periodic(disk, volume)
+                snapshots.take_periodic(disk, volume, functools.partial(self._trimmers[volume].has_room, disk))
 
     def _has_outdated_layout(self, volume: str) -> bool | None:
         with self._directories.lock(volume):
@@ -247,7 +255,7 @@ class LinuxDisks:
     def _compact(self, volume: str) -> None:
         """Run without the volume's lock, because this can take hours, and is safe beside every other operation."""
         if (disk := self._mounted_btrfs(volume)) is not None:
-            self._space.compact_if_due(volume, disk)
+            self._space.compact_if_due(volume, disk, keeps_snapshots=self.holds_snapshots(volume))
 
     def _mounted_btrfs(self, volume: str) -> VolumeDisk | None:
         disk = self._existing_disk(volume)

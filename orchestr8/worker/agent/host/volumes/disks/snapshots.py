@@ -4,6 +4,7 @@
     GENERATION/mnt/snapshots/ID   the same marker inside the file system, once the volume has been replicated
     GENERATION/mnt/snapshot-ID    the read-only subvolume
     GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress
+    GENERATION/mnt/reserve        space for the two snapshots of a rollback, which a full volume could not take
 
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
 subvolume without a marker, which ``remove_leftovers`` deletes. Markers inside the file system travel with it to the
@@ -18,14 +19,17 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import errno
+import os
 import uuid
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.validation import syntax
-from orchestr8.rpc.methods.volumes import PERIODIC_PREFIX, SnapshotInfo, SnapshotRequest, TrimmedSnapshot
+from orchestr8.limits import MIB
+from orchestr8.rpc.methods.volumes import PERIODIC_PREFIX, RESTORES, SnapshotInfo, SnapshotRequest
 from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
 from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import ConfinedDirectory
@@ -34,14 +38,14 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace, is_low_on_space
+from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from orchestr8.worker.agent.host.volumes.disks.thinning import choose_surplus
 
-AUTOMATIC_SNAPSHOTS_MAX = 10
 _SNAPSHOTS_MAX = 250
 _PERIODIC_MAX, _PERIODIC_MAX_IF_HALF_FULL = 120, 24
 _PATH_CHARS = 200
 _MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
+_RESERVE, _RESERVE_BYTES = "reserve", 16 * MIB
 
 
 def list_snapshots(generation: Path, *, with_periodic: bool = True) -> list[SnapshotInfo]:
@@ -69,7 +73,7 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
 
 def prepare_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo | None:
     """Return the existing snapshot with the same ID, or else make way for ``take_snapshot``."""
-    subvolume, existing = _subvolume(disk, request.id), list_snapshots(disk.generation)
+    subvolume, existing = subvolume_of(disk, request.id), list_snapshots(disk.generation)
     if same := [snapshot for snapshot in existing if snapshot.id == request.id]:
         return same[0]
     if sum(each.automatic == request.automatic for each in existing) >= _SNAPSHOTS_MAX:
@@ -80,7 +84,9 @@ def prepare_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo
 
 def take_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> None:
     """Capture the data. The snapshot exists only after ``store_snapshot``, for which pods need not stay paused."""
-    _snapshot_current_data(disk, _subvolume(disk, request.id))
+    if RESTORES in request.note:
+        free_reserve(disk)
+    _snapshot_current_data(disk, subvolume_of(disk, request.id))
 
 
 def store_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
@@ -96,19 +102,23 @@ def store_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     return info
 
 
-def take_periodic(disk: VolumeDisk, volume: str) -> None:
+def take_periodic(disk: VolumeDisk, volume: str, has_room: Callable[[], bool]) -> None:
     """Take a snapshot if the files have changed since the last periodic one, and thin out the earlier ones.
 
     A rollback to that snapshot is a change too, or a rewind would choose the later one with the replaced data.
     """
     existing = list_snapshots(disk.generation)
     periodic = [each for each in existing if each.is_periodic]
-    if is_low_on_space(disk.mount_point):
+    if not has_room():
         return
+    _make_reserve(disk)
     if periodic and not any(_has_changed_since(disk, each) for each in {periodic[-1].id, existing[-1].id}):
         return
     request = SnapshotRequest(volume=volume, id=f"{PERIODIC_PREFIX}{uuid.uuid4().hex[:12]}", automatic=True)
     periodic.append(create_snapshot(disk, request))
+    if not has_room():  # writes count only once they are committed, and these may be the ones that fill the volume
+        delete_snapshot(disk, request.id)
+        return
     space = VolumeSpace.measure(disk.mount_point)
     limit = _PERIODIC_MAX if 2 * space.free_bytes > space.total_bytes else _PERIODIC_MAX_IF_HALF_FULL
     for index in choose_surplus([each.created_at.timestamp() for each in periodic], limit):
@@ -120,7 +130,7 @@ def _has_changed_since(disk: VolumeDisk, snapshot_id: str) -> bool:
     if disk.generation.stat().st_ctime > (_marker_directory(disk.generation) / snapshot_id).stat().st_mtime:
         return True
     sync_file_system(disk.mount_point)
-    return btrfs.read_last_change(disk.files.parent) != btrfs.read_last_change(_subvolume(disk, snapshot_id))
+    return btrfs.read_last_change(disk.files.parent) != btrfs.read_last_change(subvolume_of(disk, snapshot_id))
 
 
 def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
@@ -129,7 +139,7 @@ def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
         if each.exists():
             each.unlink()
             sync_directory(each.parent)
-    _delete_subvolume(_subvolume(disk, snapshot_id))
+    _delete_subvolume(subvolume_of(disk, snapshot_id))
 
 
 def share_markers(disk: VolumeDisk) -> None:
@@ -168,8 +178,9 @@ def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
     """Replace the volume's data with a copy of a snapshot. One rename switches them, so a crash leaves either."""
     _check_has_no_subvolume(disk)
     _check_snapshot_is_complete(disk, snapshot_id)
+    free_reserve(disk)
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
-    run_program("btrfs", "subvolume", "snapshot", _subvolume(disk, snapshot_id), copy)
+    run_program("btrfs", "subvolume", "snapshot", subvolume_of(disk, snapshot_id), copy)
     try:
         kernel.exchange(copy, disk.files.parent)
         sync_file_system(disk.mount_point)
@@ -182,7 +193,7 @@ def freeze(disk: VolumeDisk, snapshot_id: str = "") -> Path:
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
     if snapshot_id:
         _check_snapshot_is_complete(disk, snapshot_id)
-        run_program("btrfs", "subvolume", "snapshot", "-r", _subvolume(disk, snapshot_id), copy)
+        run_program("btrfs", "subvolume", "snapshot", "-r", subvolume_of(disk, snapshot_id), copy)
     else:
         _snapshot_current_data(disk, copy)
     return copy / disk.files.name
@@ -205,23 +216,17 @@ def remove_leftovers(disk: VolumeDisk) -> None:
             _delete_subvolume(entry)
 
 
-def trim_automatic(disk: VolumeDisk) -> list[TrimmedSnapshot]:
-    """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them.
+def _make_reserve(disk: VolumeDisk) -> None:
+    with (disk.mount_point / _RESERVE).open("ab") as file:
+        if file.tell() < _RESERVE_BYTES:
+            os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
 
-    Periodic snapshots give way first. They are not returned, because a busy volume loses one every few minutes.
-    """
-    for each in list_snapshots(disk.generation) if is_low_on_space(disk.mount_point) else ():
-        if each.is_periodic and is_low_on_space(disk.mount_point):
-            delete_snapshot(disk, each.id)
-    automatic = [snapshot for snapshot in list_snapshots(disk.generation, with_periodic=False) if snapshot.automatic]
-    if automatic:  # a rollback first snapshots the present, which must not push out the snapshot that it restores
-        restored = automatic[-1].note.get("restores")
-        automatic[:-1] = sorted(automatic[:-1], key=lambda snapshot: snapshot.id == restored)
-    deleted = []
-    while automatic and ((is_excess := len(automatic) > AUTOMATIC_SNAPSHOTS_MAX) or is_low_on_space(disk.mount_point)):
-        deleted.append(TrimmedSnapshot(automatic.pop(0), for_space=not is_excess))
-        delete_snapshot(disk, deleted[-1].snapshot.id)
-    return deleted
+
+def free_reserve(disk: VolumeDisk) -> None:
+    """Give a nearly full volume its reserve. A running pod would take it first, so a rollback stops the pods."""
+    if (reserve := disk.mount_point / _RESERVE).exists() and VolumeSpace.measure(disk.mount_point).is_low:
+        reserve.unlink()
+        sync_file_system(disk.mount_point)
 
 
 def _snapshot_current_data(disk: VolumeDisk, target: Path) -> None:
@@ -251,7 +256,7 @@ def _check_has_no_subvolume(disk: VolumeDisk) -> None:
 
 def _check_snapshot_is_complete(disk: VolumeDisk, snapshot_id: str) -> None:
     """Raise VolumeFailed for a snapshot that an earlier release took in spite of a nested subvolume."""
-    path = _subvolume(disk, snapshot_id) / disk.files.name
+    path = subvolume_of(disk, snapshot_id) / disk.files.name
     with ConfinedDirectory(path) as files:
         for entry in files.walk(one_file_system=False):
             if entry.is_directory and entry.status().st_ino == btrfs.PLACEHOLDER_INODE:
@@ -273,7 +278,7 @@ def _marker(generation: Path, snapshot_id: str) -> Path:
     return generation / _MARKERS / snapshot_id
 
 
-def _subvolume(disk: VolumeDisk, snapshot_id: str) -> Path:
+def subvolume_of(disk: VolumeDisk, snapshot_id: str) -> Path:
     return disk.mount_point / f"{_SNAPSHOT}{_marker(disk.generation, snapshot_id).name}"
 
 

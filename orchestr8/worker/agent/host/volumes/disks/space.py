@@ -48,6 +48,10 @@ class VolumeSpace(NamedTuple):
     def is_low(self) -> bool:
         return self.free_bytes < self.margin_bytes
 
+    @property
+    def is_running_out(self) -> bool:
+        return 2 * self.free_bytes < self.margin_bytes
+
 
 class _Extent(NamedTuple):
     """A partly overwritten extent, and the range of the file that still uses it."""

@@ -43,9 +43,13 @@ class SpaceMonitor:
         seconds_min = _BUSY_SECONDS_MIN if pending_bytes else _IDLE_SECONDS_MIN
         return min(max(headroom_bytes / _WRITE_BYTES_PER_SECOND, seconds_min), CHECK_SECONDS_MAX)
 
-    def compact_if_due(self, volume: str, disk: VolumeDisk) -> None:
+    def compact_if_due(self, volume: str, disk: VolumeDisk, *, keeps_snapshots: bool) -> None:
+        """A volume that ``keeps_snapshots`` only gets its next threshold, because they hold the overwritten data."""
         space, subvolumes = VolumeSpace.measure(disk.mount_point), _list_subvolumes(disk)
         if space.free_bytes >= self._threshold_bytes(volume, disk, space) or not is_low_on_space(disk.mount_point):
+            return
+        if keeps_snapshots:
+            self._full[volume] = _FullVolume(space, subvolumes)
             return
         with contextlib.closing(compact(disk.files)) as steps:
             for _ in steps:

@@ -21,7 +21,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, unmount_below
-from orchestr8.worker.agent.host.volumes.disks.snapshots import AUTOMATIC_SNAPSHOTS_MAX
+from orchestr8.worker.agent.host.volumes.disks.retention import POINTS_PER_SCOPE
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.disks import start
 
@@ -192,7 +192,7 @@ async def test_files_of_a_pod_cannot_make_a_directory_pass_for_a_disk(volumes: L
 async def test_oldest_automatic_snapshots_go_when_too_many_or_the_volume_is_nearly_full(volumes: LinuxVolumes) -> None:
     files, disks = await create(volumes), volumes.disks
     await disks.create_snapshot(SnapshotRequest(volume="pv", id="manual"))
-    for number in range(AUTOMATIC_SNAPSHOTS_MAX + 1):
+    for number in range(POINTS_PER_SCOPE + 1):
         if number == 2:
             allocate(files / "big", os.statvfs(files).f_bavail * 4096 - 16 * MIB)
         await disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
@@ -299,9 +299,10 @@ async def test_periodic_snapshots_follow_changes_and_give_way_first(volumes: Lin
     files = Path(await volumes.ensure_directory("pv", make=False))
     assert (await count_after_tick(), await count_after_tick()) == (4, 4)
 
-    allocate(files / "old", os.statvfs(files).f_bavail * 2048)
+    (files / "old").write_bytes(bytes(os.statvfs(files).f_bavail * 2048))
+    sync_file_system(files)
     assert await count_after_tick() == 5
-    (files / "old").unlink()
-    allocate(files / "new", os.statvfs(files).f_bavail * 4096 - 16 * MIB)
+    with (files / "old").open("r+b") as old:
+        old.write(bytes(os.statvfs(files).f_bavail * 4096 - 32 * MIB))
     sync_file_system(files)
     assert await trim(volumes) == [] and await snapshot_ids(volumes) == ["release"]
