@@ -22,11 +22,11 @@ REQUESTED_BY = "orchestr8.io/requested-by"  # annotation, by which admission rec
 
 PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
-BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollback", "Release"
+BACKUP, RESTORE, MOVE, RELEASE = "Backup", "Restore", "Move", "Release"
 WATCH = "Watch"  # follows a Release, and has its parameters
 DATABASE_UPGRADE = "DatabaseUpgrade"
-DATABASE_RESTORE = "DatabaseRestore"
 REWIND, REWIND_POINT_PREFIX = "Rewind", "rewind-"
+PREVIOUS, REVISION_PREFIX, BACKUP_PREFIX = "previous", "revision/", "backup/"  # moments of a rewind
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
 RESTRICTED = "restricted"  # an encrypted output line, for those who may read the namespace's logs
@@ -62,12 +62,30 @@ class MoveParameters(_Parameters, frozen=True):
     stop_pods: bool = False
 
 
-class RollbackParameters(_Parameters, frozen=True):
-    """``point`` is the ID of a restore point, and ``token`` identifies the plan that the user has confirmed."""
+class RewindParameters(_Parameters, frozen=True):
+    """``to`` names a moment: a time, a restore point, revision/N, "previous", or for a database backup/ID.
 
-    revision: int = 0
-    point: str = ""
+    ``include`` has the shared parts that go back too, such as database/db. ``token`` identifies the plan that the user
+    has confirmed. ``image`` is for a database that returns to another major version.
+    """
+
+    to: Annotated[str, msgspec.Meta(max_length=100)] = PREVIOUS
+    data: bool = True
+    include: Annotated[
+        tuple[Annotated[str, msgspec.Meta(pattern=r"^[a-z]{1,30}/[-a-z0-9.]{1,253}\Z")], ...],
+        msgspec.Meta(max_length=50),
+    ] = ()
     token: str = ""
+    image: str = ""
+
+    @property
+    def names_time(self) -> bool:
+        return self.to[:1].isdigit()
+
+    @property
+    def rolls_out(self) -> bool:
+        """Return whether only pod templates change, so that nothing needs to stop."""
+        return not self.data and not self.names_time
 
 
 class ReleaseParameters(_Parameters, frozen=True):
@@ -86,7 +104,7 @@ PARAMETERS: dict[str, type[msgspec.Struct]] = {
     BACKUP: _Parameters,
     RESTORE: RestoreParameters,
     MOVE: MoveParameters,
-    ROLLBACK: RollbackParameters,
+    REWIND: RewindParameters,
 }
 
 
@@ -246,6 +264,13 @@ def is_owned_by_operation(obj: Object) -> bool:
 def operation_command(verb: str, name: str, namespace: str) -> str:
     """Return the command that follows or cancels an operation."""
     return f"orchestr8 rollout {verb} {name} -n {namespace}"
+
+
+def undo_rewind_command(operation: Operation, point: str) -> str:
+    """Return the command that takes a rewind back. It includes the shared parts that the rewind has included."""
+    target = operation.spec.target.replace("database/", "deployment/")
+    included = "".join(f" --include {each}" for each in operation.spec.parameters.get("include", ()))
+    return f"orchestr8 rollback {target} -n {operation.namespace} --to-point {point}{included}"
 
 
 def describe_release_conflict(name: str, namespace: str, deployment: str) -> str:

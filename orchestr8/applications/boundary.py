@@ -158,10 +158,14 @@ class Boundaries:
         """Return the scopes that have the object among their members."""
         return self._users.get(ref, [])
 
+    def referrers(self, ref: Ref) -> list[Ref]:
+        """Return the objects whose specs refer to this one."""
+        prefix = _ORDINAL.sub("", ref.name) if ref.kind == CLAIM else None
+        return [each.ref for each in self._outlines.values() if ref in each.uses or prefix in each.claim_prefixes]
+
     def other_users(self, ref: Ref, scope: Scope | None) -> list[Scope]:
         """Return the users of the object other than ``scope``, including Jobs and Ingresses without an owner."""
-        referrers = (each.ref for each in self._outlines.values() if ref in each.uses)
-        owners = {self.owner_of(each) or Scope(each.kind.lower(), each.name) for each in referrers}
+        owners = {self.owner_of(each) or Scope(each.kind.lower(), each.name) for each in self.referrers(ref)}
         return sorted(each for each in owners.union(self.users_of(ref)) if each != scope)
 
     def owner_of(self, ref: Ref) -> Scope | None:

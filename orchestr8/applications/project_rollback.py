@@ -1,7 +1,7 @@
 """Choose the revisions that undo the last release of a Compose project. Pure.
 
-A release stamps each workload whose pod template it changes, and a rollback restores the earlier stamp. Repeating an
-interrupted rollback therefore finishes it, and repeating a complete one goes back by another release.
+A release stamps each workload whose pod template it changes, and a rollback restores the earlier stamp. Repeating
+the rollback therefore goes back by another release.
 """
 
 from __future__ import annotations
@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from orchestr8.api.well_known import REVISION_HISTORY
-from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY, Document, Revision
+from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY, Document, Revision, was_rolled_back
 from orchestr8.errors import Conflict, NotFound
 
 _ALONE = "To roll back one service: orchestr8 rollback deploy/SERVICE -n NAMESPACE"
@@ -42,11 +41,12 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
             continue
         newest_first = (revisions[number] for number in sorted(revisions, reverse=True))
         earlier = [each for each in newest_first if not each.outcome and _stamp(each.metadata) < last]
+        earlier = [each for each in earlier if not was_rolled_back(each, revisions.values())] or earlier
         # An even older release would not match the other services.
         previous = (each for each in earlier if _stamp(each.metadata) == _stamp(earlier[0].metadata))
         if target := next((each for each in previous if each.number not in never_served), None):
             plan.targets[key] = target
-        elif not earlier and any(_is_first(each) and _stamp(each.metadata) == last for each in revisions.values()):
+        elif not earlier and any(1 in each.numbers and _stamp(each.metadata) == last for each in revisions.values()):
             plan.added.append(key)
         else:
             reason = "never served" if earlier else "is no longer known"
@@ -56,12 +56,6 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
             f"the last release of app/{name} only created services, which have no earlier revision. {_ALONE}"
         )
     return plan
-
-
-def _is_first(revision: Revision) -> bool:
-    """A revision gets a new number whenever it is restored."""
-    earlier_numbers = (revision.metadata.get("annotations") or {}).get(REVISION_HISTORY, "").split(",")
-    return revision.number == 1 or "1" in earlier_numbers
 
 
 def _stamp(metadata: Document) -> tuple[str, str]:

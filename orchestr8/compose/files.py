@@ -47,7 +47,7 @@ class Options:
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class FileScope:
     """The context for interpreting a file: its variables, and the base ``directory`` of relative paths."""
 
     directory: Path
@@ -66,12 +66,12 @@ class ProjectFiles:
     ``unset`` collects the variables that were used but have no value.
     """
 
-    def __init__(self, options: Options, here: Scope | None = None) -> None:
+    def __init__(self, options: Options, here: FileScope | None = None) -> None:
         self.unset: set[str] = set()
         self._documents_of: dict[Path, list[Document]] = {}
         self._text_of: dict[Path, str] = {}
         self._reads = 0
-        self._here = here = here or Scope(Path.cwd(), options.environ)
+        self._here = here = here or FileScope(Path.cwd(), options.environ)
         start = here.path(options.directory or ".")
         env_files = [here.path(each) for each in options.env_files]
         named = options.files or self._files_from_environment(self._scope(start, env_files, here.variables))
@@ -134,18 +134,18 @@ class ProjectFiles:
             raise ManifestError(str(self._here.directory), problem)
 
     @staticmethod
-    def _files_from_environment(scope: Scope) -> list[str]:
+    def _files_from_environment(scope: FileScope) -> list[str]:
         separator = scope.variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
         return [str(scope.path(each)) for each in scope.variables.get("COMPOSE_FILE", "").split(separator) if each]
 
-    def _scope(self, directory: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> Scope:
+    def _scope(self, directory: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> FileScope:
         """Return a project's scope. The variables in ``outer`` take precedence over those in the env files."""
         variables: dict[str, str] = {}
         for path in env_files or filter(self.exists, [directory / ".env"]):
             variables |= self.env_file(path, {**variables, **outer})
-        return Scope(directory, {**variables, **outer}, self._here.home)
+        return FileScope(directory, {**variables, **outer}, self._here.home)
 
-    def _name(self, given: str | None, scope: Scope) -> str:
+    def _name(self, given: str | None, scope: FileScope) -> str:
         if given:
             if not _PROJECT_NAME.fullmatch(given):
                 raise ManifestError(
@@ -177,7 +177,7 @@ class ProjectFiles:
             self._documents_of[path] = documents
         return self._documents_of[path]
 
-    def _long_form(self, document: Document, path: Path, scope: Scope) -> Model:
+    def _long_form(self, document: Document, path: Path, scope: FileScope) -> Model:
         self._reads += 1
         try:
             if self._reads > _MAX_READS:
@@ -190,7 +190,7 @@ class ProjectFiles:
         _make_absolute(model, scope)
         return model
 
-    def _interpolated(self, value: Any, scope: Scope, path: str) -> Any:
+    def _interpolated(self, value: Any, scope: FileScope, path: str) -> Any:
         if isinstance(value, dict):
             return {key: self._interpolated(item, scope, f"{path}.{key}".lstrip(".")) for key, item in value.items()}
         if isinstance(value, list):
@@ -200,7 +200,7 @@ class ProjectFiles:
         except ValueError as error:
             raise KeyProblem(path, str(error)) from error
 
-    def _project(self, paths: Sequence[Path], scope: Scope, including: tuple[Path, ...]) -> Model:
+    def _project(self, paths: Sequence[Path], scope: FileScope, including: tuple[Path, ...]) -> Model:
         model: Model = {}
         for path in paths:
             if path in including or len(including) > _MAX_NESTING:
@@ -219,7 +219,7 @@ class ProjectFiles:
                 each.setdefault(VARIABLES, scope.variables)
         return model
 
-    def _included(self, include: Model, scope: Scope, including: tuple[Path, ...]) -> Model:
+    def _included(self, include: Model, scope: FileScope, including: tuple[Path, ...]) -> Model:
         paths = [scope.path(each) for each in include["path"]]
         if not paths:
             return {}
@@ -228,7 +228,7 @@ class ProjectFiles:
         return self._project(paths, self._scope(directory, env_files, scope.variables), including)
 
     def _extended(
-        self, name: str, services: Model, document: Document, path: Path, scope: Scope, nesting: int = 0
+        self, name: str, services: Model, document: Document, path: Path, scope: FileScope, nesting: int = 0
     ) -> Model:
         """Return a service merged with the service that it extends."""
         service = dict(services[name])
@@ -251,7 +251,7 @@ class ProjectFiles:
         return extended
 
 
-def _make_absolute(model: Model, scope: Scope) -> None:
+def _make_absolute(model: Model, scope: FileScope) -> None:
     for service in model.get("services", {}).values():
         if "context" in service.get("build", {}):
             service["build"]["context"] = str(scope.path(service["build"]["context"]))

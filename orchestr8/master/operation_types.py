@@ -5,34 +5,21 @@ from __future__ import annotations
 from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import (
-    BACKUP,
-    DATABASE_RESTORE,
-    DATABASE_UPGRADE,
-    MOVE,
-    RELEASE,
-    RESTORE,
-    REWIND,
-    ROLLBACK,
-    WATCH,
-)
+from orchestr8.api.operation import BACKUP, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, REWIND, WATCH
 from orchestr8.master.applications.release import perform_release
 from orchestr8.master.applications.undo import undo_release
 from orchestr8.master.applications.watch import perform_watch
 from orchestr8.master.clones.operation import perform_clone, undo_clone
 from orchestr8.master.clones.request import CLONE
-from orchestr8.master.databases.restore import perform_database_restore, undo_database_restore
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade
 from orchestr8.master.drain.operation import perform_drain, undo_drain
 from orchestr8.master.operations.declarations import (
     declare_backup,
     declare_clone,
-    declare_database_restore,
     declare_drain,
     declare_release,
     declare_replacement,
     declare_rewind,
-    declare_rollback,
     declare_upgrade,
     declare_watch,
 )
@@ -41,27 +28,24 @@ from orchestr8.master.past.operation import perform_rewind, undo_rewind
 from orchestr8.master.status.operation_checks import perform_and_confirm, undo_and_confirm
 from orchestr8.master.storage.access.lock_steps import release_all_step
 from orchestr8.master.storage.backups.jobs import perform_backup
-from orchestr8.master.storage.rollback.runner import perform_rollback, undo_rollback
 from orchestr8.master.storage.transfer.manager import undo_replacement
 from orchestr8.master.storage.transfer.move import perform_move
 from orchestr8.master.storage.transfer.restore import perform_restore
 
+
+def _confirmed(kind: OperationType) -> OperationType:
+    """Wrap a type that stops pods. It ends by storing its result, and succeeds only after a check."""
+    return kind._replace(perform=partial(perform_and_confirm, kind), undo=partial(undo_and_confirm, kind))
+
+
 OPERATION_TYPES = {
     BACKUP: OperationType(perform_backup, declare_backup),
-    RESTORE: OperationType(perform_restore, declare_replacement, undo_replacement, release_all_step),
-    MOVE: OperationType(perform_move, declare_replacement, undo_replacement, release_all_step),
-    ROLLBACK: OperationType(perform_rollback, declare_rollback, undo_rollback, release_all_step),
-    RELEASE: OperationType(perform_release, declare_release, undo_release),
+    RESTORE: _confirmed(OperationType(perform_restore, declare_replacement, undo_replacement, release_all_step)),
+    MOVE: _confirmed(OperationType(perform_move, declare_replacement, undo_replacement, release_all_step)),
+    RELEASE: OperationType(perform_release, declare_release, undo_release),  # it checks by itself
     WATCH: OperationType(perform_watch, declare_watch, undo_release, is_cluster_wide=True),  # it takes no turn
     DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),
-    DATABASE_UPGRADE: OperationType(perform_upgrade, declare_upgrade, undo_upgrade),
-    DATABASE_RESTORE: OperationType(perform_database_restore, declare_database_restore, undo_database_restore),
-    REWIND: OperationType(perform_rewind, declare_rewind, undo_rewind, release_all_step),
+    DATABASE_UPGRADE: _confirmed(OperationType(perform_upgrade, declare_upgrade, undo_upgrade)),
+    REWIND: _confirmed(OperationType(perform_rewind, declare_rewind, undo_rewind, release_all_step)),
     CLONE: OperationType(perform_clone, declare_clone, undo_clone),
-}
-# These types stop pods. They end by storing their result, and succeed only after a check. A release checks by itself.
-OPERATION_TYPES |= {
-    name: kind._replace(perform=partial(perform_and_confirm, kind), undo=partial(undo_and_confirm, kind))
-    for name, kind in OPERATION_TYPES.items()
-    if name in (MOVE, RESTORE, ROLLBACK, REWIND, DATABASE_RESTORE, DATABASE_UPGRADE)
 }

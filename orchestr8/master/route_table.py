@@ -27,7 +27,7 @@ from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
     *("app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit", "live"),
-    *("restore-points", "rewind", "rollback", "volumes", "reach", "why"),
+    *("rewind", "volumes", "reach", "why"),
 )
 
 
@@ -53,12 +53,8 @@ def _import_handler(name: str) -> OwnRoute:
             from orchestr8.master.dashboard.edit import answer
         case "live":
             from orchestr8.master.dashboard.live import answer
-        case "restore-points":
-            from orchestr8.master.storage.rollback.points_route import answer
         case "rewind":
             from orchestr8.master.past.route import answer
-        case "rollback":
-            from orchestr8.master.storage.rollback.route import answer
         case "volumes":
             from orchestr8.master.storage.route import answer
         case "reach":

@@ -213,12 +213,18 @@ class FakeVolumes:
         yield FrozenFiles(path=await self.ensure_directory(name, make=False))
 
     @asynccontextmanager
-    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def read(
+        self, name: str, on_notes: Callable[[ArchiveNotes], None], version: str = ""
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
         await trio.lowlevel.checkpoint()
-        if name not in self.data:
+        data = self.earlier_data(name, version) if version else self.data.get(name)
+        if data is None:
             raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node")
         on_notes(ArchiveNotes())
-        yield _pieces(self.data[name])
+        yield _pieces(data)
+
+    def earlier_data(self, name: str, version: str) -> bytes | None:
+        return self.trash.kept[version][1] if version in self.trash.kept else None
 
     @asynccontextmanager
     async def write(self, name: str, layout: VolumeLayout) -> AsyncIterator[_Writing]:

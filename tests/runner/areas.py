@@ -157,7 +157,7 @@ AREAS = {
         "cluster/plugins cluster/pods/test_devices.py kubernetes/test_device_allocation.py",
     ),
     "rewind": Area(
-        "master/past cli/applications/rollouts/rewind.py",
+        "master/past cli/objects/operations/rewind.py cli/applications/rollouts",
         "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py fleet",
         unused_by="demo clients cluster faults kubernetes network other-haproxy plugins podman-* vm-*",
     ),

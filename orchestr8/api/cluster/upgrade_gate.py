@@ -29,6 +29,8 @@ class Feature(Enum):
     EPHEMERAL_PATHS = "0.4.0", "release with --ephemeral-path"
     RELEASE_AGAIN = "0.4.0", "release with --again"
     CALLS = "0.4.0", "release with --calls"
+    REWIND = "0.4.0", "roll back or rewind (`rollout undo deploy/NAME` works meanwhile)"
+    EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
     SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
 

@@ -16,6 +16,7 @@ from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, was_replicated
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
+TRASH_PREFIX = "trash-"  # of the ID of an entry
 DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
 SUPERSEDED = "superseded"  # replaced while its node was down, so it may have writes that the replacement lacks
 UNDELETED_FROM = "orchestr8.io/undeleted-from"  # volume annotation: the UID of the deleted volume whose data it has

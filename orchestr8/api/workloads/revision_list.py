@@ -16,6 +16,7 @@ from orchestr8.api.well_known import (
     HAS_SERVED,
     NON_REVISION_ANNOTATIONS,
     POD_TEMPLATE_HASH,
+    REVISION_HISTORY,
 )
 from orchestr8.errors import Conflict, NotFound
 
@@ -38,6 +39,18 @@ class Revision:
     @property
     def images(self) -> list[str]:
         return [container.get("image", "") for container in self.template["spec"]["containers"]]
+
+    @property
+    def numbers(self) -> list[int]:
+        """Return all numbers that the revision has had. It gets a new one whenever it is used again."""
+        earlier = _annotations(self.metadata).get(REVISION_HISTORY, "").split(",")
+        return [*(int(each) for each in earlier if each.isdecimal() and len(each) <= _NUMBER_DIGITS), self.number]
+
+    @property
+    def first_use(self) -> tuple[int, str]:
+        """Return a key that sorts revisions by age. Only a ReplicaSet records its earlier numbers."""
+        is_replica_set = DEPLOYMENT_REVISION in _annotations(self.metadata)
+        return (min(self.numbers), "") if is_replica_set else (0, self.metadata.get("creationTimestamp", ""))
 
     @property
     def change_cause(self) -> str | None:
@@ -102,16 +115,30 @@ def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:
     """
     if workload["kind"] != "Deployment":
         return "strategic", {"spec": {"template": {**revision.template, "$patch": "replace"}}}
-    annotations = {
-        **{name: text for name, text in _annotations(workload["metadata"]).items() if name in NON_REVISION_ANNOTATIONS},
-        **{
-            name: text for name, text in _annotations(revision.metadata).items() if name not in NON_REVISION_ANNOTATIONS
-        },
-    }
     return "json", [
         {"op": "replace", "path": "/spec/template", "value": revision.template},
-        {"op": "add", "path": "/metadata/annotations", "value": annotations},
+        {"op": "add", "path": "/metadata/annotations", "value": _restored_annotations(workload, revision)},
     ]
+
+
+def rolled_back(workload: Document, revision: Revision) -> Document:
+    """Return the workload as ``rollback_patch`` leaves it."""
+    result = workload | {"spec": workload["spec"] | {"template": revision.template}}
+    if workload["kind"] == "Deployment":
+        result["metadata"] = workload["metadata"] | {"annotations": _restored_annotations(workload, revision)}
+    return result
+
+
+def was_rolled_back(revision: Revision, revisions: Iterable[Revision]) -> bool:
+    """Return whether the workload has gone from this revision back to an older one, or now runs an older one."""
+    older = (each for each in revisions if each.first_use < revision.first_use)
+    return any(each.is_current or revision.number + 1 in each.numbers for each in older)
+
+
+def _restored_annotations(workload: Document, revision: Revision) -> dict[str, str]:
+    kept = {name: text for name, text in _annotations(workload["metadata"]).items() if name in NON_REVISION_ANNOTATIONS}
+    earlier = _annotations(revision.metadata).items()
+    return kept | {name: text for name, text in earlier if name not in NON_REVISION_ANNOTATIONS}
 
 
 def _from_replica_set(deployment: Document, replica_set: Document) -> Revision | None:

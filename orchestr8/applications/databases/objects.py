@@ -20,7 +20,6 @@ from orchestr8.api.well_known import AUTO_GROW, PREFER_SNAPSHOTS
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES, DatabaseEngine
 from orchestr8.applications.objects import DATABASE_URL, Document
 from orchestr8.applications.update import CLAIM, check_not_deleted
-from orchestr8.applications.variables import variable_references
 from orchestr8.errors import Conflict, Invalid
 
 DATABASE_LABEL = "orchestr8.io/database"  # on every generated object; it also selects the server's pod
@@ -156,16 +155,6 @@ def older_postgres_claims(name: str, claim: str) -> dict[int, str]:
     default = ENGINES[POSTGRES].version
     versions = range(int(default) - 1, OLDEST_POSTGRES - 1, -1) if claim == claim_name(name, POSTGRES, default) else ()
     return {each: claim_name(name, POSTGRES, str(each)) for each in versions}
-
-
-def clients_of(name: str, workloads: Iterable[Document]) -> list[str]:
-    """Return the other workloads that get variables from the database's Secret, as KIND/NAME."""
-    clients = []
-    for each in workloads:
-        template = each["spec"].get("jobTemplate", each)["spec"]["template"]
-        if any(reference[:2] == ("Secret", name) for reference in variable_references(template)):
-            clients.append(f"{each['kind'].lower()}/{each['metadata']['name']}")
-    return [each for each in clients if each != f"deployment/{name}"]
 
 
 def restricted_pod_spec() -> Document:

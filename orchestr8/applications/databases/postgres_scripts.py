@@ -76,3 +76,7 @@ CHECK_POSTGRES = rf"""{_REPLAY}echo 'local all all trust' >/tmp/hba.conf
 pg_ctl start -s -w -t 86400 -o "-h '' -k /tmp -c hba_file=/tmp/hba.conf -c archive_mode=off -c max_worker_processes=0"
 PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path=' pg_dumpall -U postgres -E SQL_ASCII >/dev/null
 """
+# Ends the recovery of a restored copy while the database still serves. With archive_mode, the replayed segments stay
+# until the node has uploaded them, as they do when the server itself recovers.
+RECOVER_POSTGRES = rf"""{_REPLAY}postgres --single -c archive_mode=on template1 </dev/null >/dev/null
+"""

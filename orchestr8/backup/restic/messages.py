@@ -57,7 +57,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     ``changed`` names the files that were rewritten during a live copy, and ``corrupt`` the databases that failed a
     trial restore. ``left_out`` names what a restore cannot bring back.
 
-    For a restore to a point in time, the leader adds a ``replay``, or describes a local snapshot of ``snapshot_of``.
+    For a restore to a point in time, the leader adds a ``replay``.
     """
 
     id: str
@@ -72,7 +72,6 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     left_out: FileNotes = FileNotes()
     base: WalBase | None = None
     replay: WalReplay | None = None
-    snapshot_of: str = ""
 
     @property
     def has_changed_database(self) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-import re
 from collections.abc import Iterator
 from functools import cached_property
 
@@ -30,7 +29,7 @@ from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import Service
-from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, REWIND, ROLLBACK, SUCCEEDED, Operation
+from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, REWIND, SUCCEEDED, Operation
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY, UnprotectedData
@@ -47,6 +46,7 @@ from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
+from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.policy.host_names.records import read_records
@@ -159,11 +159,11 @@ class ObservedApplication(ApplicationMembers):
     def _is_stopped_for_now(self) -> bool:
         """The spec must not record that an operation has stopped the pods, or the next edit would keep them stopped."""
         running = (each for each in self._operations if not each.is_finished)
-        stops = any(each.stopped_deployment == self.name or each.spec.type in (ROLLBACK, REWIND) for each in running)
+        stops = any(each.stopped_deployment == self.name or each.spec.type == REWIND for each in running)
         return stops and self.deployment is not None and not self.deployment.spec.replicas
 
     def _version(self) -> str:
-        return _version(self.workloads[0].metadata.annotations.get(CHANGE_CAUSE, ""), self.image)
+        return version_name(self.workloads[0].metadata.annotations.get(CHANGE_CAUSE, ""), [self.image])
 
     def _with_releases(self, app: Application) -> ApplicationStatus:
         current, good = app.status.current_release, app.status.last_good_release
@@ -174,7 +174,7 @@ class ObservedApplication(ApplicationMembers):
             image = (status.result if isinstance(status.result, dict) else each.spec.parameters).get("image", "")
             summary = ReleaseSummary(
                 operation=each.name,
-                version=_version(status.change_cause.removeprefix(KEPT_CAUSE), str(image)),
+                version=version_name(status.change_cause.removeprefix(KEPT_CAUSE), [str(image)]),
                 phase=status.phase,
                 message=status.message if each.is_finished else "",
                 started_at=each.obj.metadata.creation_timestamp,
@@ -272,11 +272,6 @@ def _pod_counts(workload: Workload) -> tuple[int, int]:
     if isinstance(workload, DaemonSet):
         return workload.status.number_available or 0, workload.status.desired_number_scheduled or 0
     return workload.status.available_replicas or 0, workload.spec.replicas or 0
-
-
-def _version(change_cause: str, image: str) -> str:
-    commit = re.match(r"[0-9a-f]{7}\b", change_cause) if not image or image.startswith("localhost/") else None
-    return commit[0] if commit else image.partition("@")[0].rpartition("/")[2]
 
 
 def _hosts(ingress: Ingress) -> tuple[str, ...]:

@@ -36,8 +36,7 @@ from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.controllers.workloads.rollout import rollout_bounds
 from orchestr8.master.operations.requested import OperationFailed, wait_for_starting
 from orchestr8.master.state.batches import TransactionStep, put
-from orchestr8.master.state.object_state import pods_of
-from orchestr8.master.storage.rollback.steps import replacing_all_pods
+from orchestr8.master.state.object_state import pods_of, replacing_all_pods
 
 _RETRY_SECONDS = 10.0  # a node retries a failed load every three seconds
 _RESTART_SECONDS = 30.0  # after that, the release may be the repair

@@ -52,13 +52,13 @@ _FAILING_SECONDS = 60.0
 
 
 async def with_earlier_versions(session: CloneSession, documents: list[Document], at: dt.datetime) -> list[Document]:
-    """Give each database the claim and major version that it had. Raises if it cannot be restored to that time."""
+    """Give each database the claim and major version that it had. Raises Conflict for a gap in its archive."""
     found = {(each["kind"], each["metadata"]["name"]): each for each in documents}
     for deployment in (each for each in documents if each["kind"] == "Deployment"):
         if not (database := Database.of(deployment)) or not (claim := found.get((CLAIM, database.claim))):
             continue
         history = await read_history(session.deps, session.run.requester, session.source, database_claims(database))
-        if not is_skipped(claim) and (name := history.choose(at).claim) != database.claim:
+        if not is_skipped(claim) and (name := history.claim_at(at)) != database.claim:
             earlier = database_on(session.view, session.source, database, name)
             found["Deployment", database.name] = serving(deployment, earlier)
             found[CLAIM, name] = found.pop((CLAIM, database.claim)) | {"metadata": claim["metadata"] | {"name": name}}

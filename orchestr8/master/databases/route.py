@@ -3,20 +3,17 @@
 GET  databases/NS                                   {engines, hasBackupTarget, archives}
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
 GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
-POST databases/NS/NAME/restore-plan, .../restore    plan a DatabaseRestoreRequest; start it for another major version
 POST databases/NS/NAME/restore-point                {id}, which is empty if the database's volume has no snapshots
 """
 
 from __future__ import annotations
-
-from functools import partial
 
 import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import DATABASE_RESTORE, DATABASE_UPGRADE, OperationSpec
+from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases import objects
@@ -29,7 +26,6 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.databases.restore import DatabaseRestoreRequest, plan_restore
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
@@ -64,7 +60,7 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()
             return _upgrade(deps, call, namespace, name, call.request.json(UpgradeParameters))
-        case ("GET", [namespace, name, "backups"]) | ("POST", [namespace, name, "restore-plan" | "restore"]):
+        case "GET", [namespace, name, "backups"]:
             explanation = (
                 f"a database's backups need the role admin in namespace {namespace}, or `create` on operations"
             )
@@ -81,20 +77,10 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
 def _answer_backups(deps: ApiDeps, call: Call, namespace: str, database: objects.Database) -> AnyResponse:
     async def list_backups(_progress: object) -> Document:
         history = await read_history(deps, call.identity, namespace, database_claims(database))
-        points = (each for each in history.points() if not each.backup.snapshot_of)
-        backups = [msgspec.to_builtins(each.backup) | {"claim": each.claim} for each in points]
+        backups = [msgspec.to_builtins(each.backup) | {"claim": each.claim} for each in history.points()]
         return {"backups": backups, "ranges": history.ranges()}
 
-    if call.request.method == "GET":
-        return call.stream(progress_response(list_backups), None)
-    request = call.request.json(DatabaseRestoreRequest)
-    if call.rest[-1] == "restore-plan":
-        plan = partial(plan_restore, deps, call.identity, namespace, database, request)
-        return call.stream(progress_response(lambda _: plan()), None)
-    if not request.image or syntax.word(request.image):
-        raise BadRequest("the image must be a name without spaces")
-    spec = operation_spec(DATABASE_RESTORE, f"deployment/{database.name}", request)
-    return start_operation(deps, call, namespace, spec)
+    return call.stream(progress_response(list_backups), None)
 
 
 def _find_database(deps: ApiDeps, namespace: str, name: str) -> tuple[Deployment, objects.Database]:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -25,7 +24,6 @@ from orchestr8.manifests.user_fields import Document, authored_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
 from orchestr8.master.history.bodies import creation_body, existing_owners, update_body
 from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
-from orchestr8.master.history.deleted_applications import check_same_workload, was_member
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, deleted_source, source_document, source_refusal
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
@@ -167,12 +165,6 @@ async def plan_revert(
     earlier: Document = msgspec.json.decode(json)
     stored = view.stored(*key)
     _check_possible(key, earlier, view)
-    if (key.kind, entry.reason) == (APPLICATION_KIND, DELETED):
-        # The objects have the user's edits, and need no release. The leader adopts them again.
-        await _add_contents(plan, revisions, view, reader, pause)
-        plan.steps.sort(key=lambda step: export.apply_order(step.wanted))
-        if plan.steps:
-            return plan
     if stored is None:
         _add_creation(plan, entry, names, earlier, view, reader)
     else:
@@ -195,13 +187,11 @@ async def plan_revert(
 async def add_sources(
     plan: RevertPlan, revisions: Ledger, view: View, reader: Reader, user: Reverter, pause: Pause
 ) -> None:
-    """Add the git sources of a deleted namespace or application last, because a sync would create empty claims."""
-    parent, namespace = plan.entry, plan.entry.key.namespace or plan.entry.key.name
-    is_application = parent.key.kind == APPLICATION_KIND and all(each.key != parent.key for each in plan.steps)
-    if parent.reason != DELETED or not (is_application or parent.key.kind == "Namespace"):
+    """Add the git sources of a deleted namespace last, because a sync would create empty claims."""
+    parent, namespace = plan.entry, plan.entry.key.name
+    if (parent.key.kind, parent.reason) != ("Namespace", DELETED):
         return
-    owner = view.stored("Namespace", "", parent.key.namespace)
-    uid, found = msgspec.json.decode(owner.json if owner else parent.before)["metadata"].get("uid", ""), {}
+    uid, found = msgspec.json.decode(parent.before)["metadata"].get("uid", ""), {}
     for entry in revisions.between(parent.revision, MAX_REVISION):
         await pause(0)
         if entry.reason == DELETED and sources.is_record(entry.key) and (source := deleted_source(entry, uid)):
@@ -209,7 +199,6 @@ async def add_sources(
     # A source holds its application's variables. The time of the namespace's deletion marks them as the earlier one's.
     contents = (msgspec.structs.replace(parent, key=Key(kind, namespace, "")) for kind in ("ConfigMap", "Secret"))
     missing = [each for each in found.values() if each.namespace == namespace and sources.read(view, each.key) is None]
-    missing = [each for each in missing if not is_application or (each.application and each.name == parent.key.name)]
     if missing and not all(map(reader.sees, contents)):
         plan.notes.append(f"Skipped ({len(missing)}): git sources, which need permission to read Secrets.")
         return
@@ -252,8 +241,6 @@ async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader:
             and stored
             and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
-        if stored is not None and parent.key.kind == APPLICATION_KIND:
-            check_same_workload(parent, document, msgspec.json.decode(stored.json))
         if stored is not None and key.kind == _CLAIM and reader.sees(entry, names):
             _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json), view)
         if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
@@ -284,8 +271,6 @@ async def _deleted_with(
         if entry.key == parent.key and entry.reason == CREATED:
             break
         is_inside = entry.key.kind == defined.stored if defined else entry.key.namespace == parent.key.name
-        if parent.key.kind == APPLICATION_KIND:
-            is_inside = was_member(entry, parent) and all(each.key != entry.key for each in deletions)
         if is_inside and entry.reason == DELETED:
             deletions.append(entry)
         await pause(0)

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
@@ -29,7 +30,7 @@ from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, restored_source
-from orchestr8.master.history.entry import HistoryEntry
+from orchestr8.master.history.entry import DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
 from orchestr8.master.history.rescue import rescuable_claim, without_deletion
@@ -218,6 +219,8 @@ class _HistoryRequest:
     async def preview(self) -> dict[str, Any]:
         """Return the plan with each step's diff and the result of its server-side dry run."""
         plan, steps, shown_bytes = await self._plan(), [], 0
+        if _is_deleted_application(plan.entry):
+            return {"rewindTo": plan.entry.time, "steps": [], "notes": []}
         for step in plan.steps:
             await self._slice.pause_if_due()
             shown = _describe_step(step) | {"before": "", "after": "", "problem": ""}
@@ -302,6 +305,12 @@ class _HistoryRequest:
             await deps.store.read_barrier()
             return 409, error.message
         return 200, ""
+
+
+def _is_deleted_application(entry: HistoryEntry) -> bool:
+    """Its objects have the user's edits, so a rewind without data restores them, and the leader adopts them."""
+    is_deletion = (entry.key.kind, entry.reason) == (APPLICATION_KIND, DELETED)
+    return is_deletion and bool(msgspec.json.decode(entry.before).get("status", {}).get("workloads"))
 
 
 def _describe_step(step: RevertStep) -> dict[str, str]:

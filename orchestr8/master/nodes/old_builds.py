@@ -66,7 +66,7 @@ def choose_old_build(
     previous = {each.owner.metadata.uid: each for each in earlier}
     active = unfinished_requests(view)
     in_progress = b"".join(codec.encode(each.obj) for each in active)  # a release's output names its images
-    may_undo = {each.namespace for each in active if each.status.committed or each.spec.type == operation.ROLLBACK}
+    may_undo = {each.namespace for each in active if each.status.committed}
     rewound = {each.namespace for each in active if each.spec.type == operation.REWIND}
 
     def is_previous(image: LoadedImage) -> bool:

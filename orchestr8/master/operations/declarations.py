@@ -12,18 +12,39 @@ from contextlib import suppress
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.operation import CHANGES, CLAIM, CLUSTER, MOVE, NEEDS, NODE, STOPS, Edit, Operation, Use
+from orchestr8.api.operation import (
+    CHANGES,
+    CLAIM,
+    CLUSTER,
+    MOVE,
+    NEEDS,
+    NODE,
+    STOPS,
+    Edit,
+    Operation,
+    RewindParameters,
+    Use,
+    convert_or_default,
+)
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_tied_to
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.applications.boundary import APPLICATION, HIDDEN_PROJECT, Boundaries, Boundary, Ref, Scope
+from orchestr8.applications.boundary import (
+    APPLICATION,
+    DATABASE,
+    HIDDEN_PROJECT,
+    WORKLOAD_KINDS,
+    Boundaries,
+    Boundary,
+    Ref,
+    Scope,
+)
 from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import DATABASE_LABEL, DatabaseRequest, claim_name
@@ -72,24 +93,41 @@ def declare_replacement(view: View, operation: Operation) -> Iterator[Use]:
         yield Use(NODE, str(node), NEEDS, ("cordon",))
 
 
-def declare_rollback(view: View, operation: Operation) -> Iterator[Use]:
-    scope = _Scope(view, operation)
-    volumes = {name: scope.volume_of(name) for name in scope.claim_names()}
-    yield from scope.replaced_claims(
-        [name for name, each in volumes.items() if each and layout_of(each).fs_type == BTRFS]
-    )
-    yield from scope.workloads(scope.target(), CHANGES, "spec", "delete")
-    yield from scope.followers()
-
-
 def declare_rewind(view: View, operation: Operation) -> Iterator[Use]:
-    """Only the history records what belonged to the application, so a rewind takes its whole namespace."""
-    scope = _Scope(view, operation)
-    state = operation.status.state or {}
-    yield from scope.replaced_claims(scope.claim_names())
-    yield from scope.workloads(scope.all_workloads, CHANGES)
+    """Only the history records what belonged to the application, so its plan may add to the present boundary."""
+    scope, state = _Scope(view, operation), operation.status.state or {}
+    parameters, boundaries = (
+        convert_or_default(operation.spec.parameters, RewindParameters),
+        boundaries_in(view, operation.namespace),
+    )
+    members = rewound_members(boundaries, operation)
+    yield Use("Deployment", scope.name, CHANGES)
+    if parameters.rolls_out:  # it is like an edit by a user, and may be what unblocks a drain
+        own = boundaries.of(rewound_scope(boundaries, operation)).workloads
+        yield from (Use(each.kind, each.name, CHANGES) for each in own)
+        return
+    yield from scope.replaced_claims({*(each.name for each in members if each.kind == CLAIM), *state.get("claims", ())})
+    yield from scope.workloads(
+        [each for each in scope.all_workloads if (each.kind, each.metadata.name) in members], CHANGES
+    )
     yield from (Use(kind, name, CHANGES, ("spec", "start", "delete")) for kind, _, name in state.get("workloads", ()))
-    yield from (Use("Deployment", scope.name, CHANGES), Use(CLUSTER, _REBOOTS, NEEDS), *_last_nodes(view))
+    yield from (Use(CLUSTER, _REBOOTS, NEEDS), *_last_nodes(view))
+
+
+def rewound_scope(boundaries: Boundaries, operation: Operation) -> Scope:
+    kind, _, name = operation.spec.target.partition("/")
+    refs = (Ref(each, name) for each in WORKLOAD_KINDS if each.lower() == kind)
+    return next(filter(None, map(boundaries.owner_of, refs)), Scope(kind, name))
+
+
+def rewound_members(boundaries: Boundaries, operation: Operation) -> set[Ref]:
+    """Return the present objects that a rewind may change: its scope's, with only the shared parts that it includes."""
+    boundary = boundaries.of(rewound_scope(boundaries, operation))
+    included = convert_or_default(operation.spec.parameters, RewindParameters).include
+    if boundary.scope.kind == DATABASE:
+        return set(boundary.members)
+    shared = {ref for ref, part in boundary.shared.items() if part.name not in included}
+    return set(boundary.members - shared) | {Ref(CLAIM, each[4:]) for each in included if each.startswith("pvc/")}
 
 
 def declare_release(view: View, operation: Operation) -> Iterator[Use]:
@@ -159,13 +197,6 @@ def declare_upgrade(view: View, operation: Operation) -> Iterator[Use]:
     yield from scope.replaced_claims(claims)
     yield Use(CLUSTER, _REBOOTS, NEEDS)
     yield from _nodes_of(pods_of(view, operation.obj))
-
-
-def declare_database_restore(view: View, operation: Operation) -> Iterator[Use]:
-    scope = _Scope(view, operation)
-    yield from scope.workloads(scope.target(), CHANGES, "spec", "stop", "start", "delete")
-    claims = {name for each in scope.target() for name in _claims_of(each)}
-    yield from scope.replaced_claims({*claims, str(operation.spec.parameters.get("claim"))})
 
 
 def declare_clone(view: View, operation: Operation) -> Iterator[Use]:

@@ -10,7 +10,7 @@ from orchestr8.api.operation import (
     REHEARSAL_FAILED,
     REHEARSAL_IMPOSSIBLE,
     RELEASE,
-    ROLLBACK,
+    REWIND,
     WATCH,
     Operation,
     operation_command,
@@ -22,7 +22,7 @@ from orchestr8.store.view import View
 
 def failed_releases(view: View) -> Iterator[tuple[Problem, Operation]]:
     """Report unattended failures. A later release or rollback ends the problem, as does the record's expiry."""
-    found = (each for each in operations_in(view) if each.spec.type in (RELEASE, WATCH, ROLLBACK))
+    found = (each for each in operations_in(view) if each.spec.type in (RELEASE, WATCH, REWIND))
     ordered = sorted(found, key=lambda each: each.status.arrival)
     for (namespace, name), each in {(e.namespace, e.spec.target.partition("/")[2]): e for e in ordered}.items():
         status = each.status

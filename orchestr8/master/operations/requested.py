@@ -417,7 +417,10 @@ def _untrusted(view: View, operation: Operation) -> Orchestr8Error | None:
 def _refusal(deps: ApiDeps, types: Mapping[str, OperationType], operation: Operation) -> Orchestr8Error | None:
     """Return why the operation must not start."""
     if operation.spec.type not in types:
-        return Conflict(f"the leader is too old for operations of type {operation.spec.type}: upgrade it")
+        return Conflict(
+            f"the leader's version has no operations of type {operation.spec.type}: "
+            "finish the upgrade, and run the command again"
+        )
     if operation.status.phase != PENDING:
         return None
     if deps.clock.now().timestamp() - operation.obj.metadata.created_seconds > _START_WITHIN.total_seconds():

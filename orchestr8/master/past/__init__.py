@@ -1,1 +1,1 @@
-"""Return an application, with its objects and data, to an earlier time. See docs/development/design/history.md."""
+"""Going back: one operation returns a scope to a moment, with or without its data. See design/history.md."""

@@ -21,11 +21,11 @@ def pause_step(api: RequesterApi, name: str, view: View) -> TransactionStep | No
     source = record.read(view, record.key_of(api.namespace, name))
     if source is None or source.application is None:
         return None
-    return combined_step(write_step(api.deps, view, _paused(source)), cancel_pushes_step(view, api.namespace, name))
+    return combined_step(write_step(api.deps, view, paused(source)), cancel_pushes_step(view, api.namespace, name))
 
 
 def find_branch(api: RequesterApi, revisions: Ledger, name: str, at: dt.datetime) -> Source | None:
-    """Return the application's source in its paused form, also if it was deleted since ``at`` and may return."""
+    """Return the application's source, also if it was deleted since ``at`` and may return."""
     key = record.key_of(api.namespace, name)
     namespace = api.view.stored("Namespace", "", api.namespace)
     source = record.read(api.view, key)
@@ -36,9 +36,9 @@ def find_branch(api: RequesterApi, revisions: Ledger, name: str, at: dt.datetime
             api.warn(f"the deleted git source {name} stays deleted: {refusal}")
         else:
             source = restored_source(deleted, user, api.view, api.deps.names.uid())
-    return _paused(source) if source and source.application else None
+    return source if source and source.application else None
 
 
-def _paused(source: Source) -> Source:
+def paused(source: Source) -> Source:
     assert source.application is not None
     return replace(source, application=replace(source.application, paused_generation=source.application.generation))

@@ -1,159 +1,154 @@
-"""Find the data that a claim had at an earlier time: in a snapshot, the trash, a backup or PostgreSQL's archive."""
+"""Plan the data of a rewind: what each claim returns to, on which node, and which data cannot go back."""
 
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from typing import NamedTuple
 
-import msgspec
-import trio
-
-from orchestr8.api.storage.layout import BTRFS, layout_of
-from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashEntry
-from orchestr8.api.storage.trash_messages import TrashListRequest
-from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
-from orchestr8.errors import Conflict, NotFound, Unavailable
-from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.operation import CLAIM
+from orchestr8.api.storage.trash_entry import DELETED
+from orchestr8.api.storage.unprotected_data import TEMPORARY, UNSUPPORTED, UnprotectedData
+from orchestr8.api.storage.volume import is_locally_provisioned
+from orchestr8.applications.boundary import referenced_names
+from orchestr8.applications.objects import Document
+from orchestr8.errors import Conflict, Forbidden
+from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.applications.requester import RequesterApi
-from orchestr8.master.storage import listing
-from orchestr8.master.storage.access.streams import call_node
-from orchestr8.master.storage.backups.catalog import list_backups
-from orchestr8.master.storage.recovery.history import read_history
-from orchestr8.master.storage.transfer.sources import LATEST, is_of_earlier_namespace, present_volume
-from orchestr8.master.storage.trash.survey import survey_trash
-from orchestr8.master.volume_rules.backup_target import read_target
-from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
-from orchestr8.rpc.methods import Params, Received, RpcStream
-from orchestr8.rpc.methods.volumes import SNAPSHOT_LIST, SnapshotInfo, SnapshotQuery
+from orchestr8.master.past.scope import RewindSubject
+from orchestr8.master.storage.health.unprotected import exclusion_command
+from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, EarlierClaimData
+from orchestr8.master.storage.recovery.versions import check_settled, with_target
+from orchestr8.master.storage.transfer.sources import present_volume
+from orchestr8.master.volume_rules.matching import node_holding
 
-_NODE_SECONDS = 120.0
+_AGREEMENT = dt.timedelta(seconds=2)  # times are typed in whole seconds, and the archive has only those
+_CANDIDATES_MAX = 50
 
 
-class EarlierClaimData(msgspec.Struct, frozen=True, kw_only=True):
-    """The data of ``claim`` as of ``at``. If ``snapshot`` is in a trash ``entry``, that entry is restored first.
+class DataPlan:
+    """``kept`` has a sentence for each piece of data that does not go back, although the subject had it then."""
 
-    That moves the claim to the ``node`` with the entry.
-    """
+    def __init__(self, api: RequesterApi, subject: RewindSubject) -> None:
+        self._api, self._subject = api, subject
+        self._versions: list[ClaimVersions] = []
+        self.items: list[EarlierClaimData] = []
+        self.kept: list[str] = []
 
-    claim: str
-    at: dt.datetime
-    snapshot: str = ""
-    entry: TrashEntry | None = None
-    node: str = ""
-    backup: str = ""
-    replays_wal: bool = False
+    async def add_claim(
+        self,
+        versions: ClaimVersions,
+        moment: DataMoment,
+        unprotected: UnprotectedData | None,
+        *,
+        had_data: bool,
+        may_create: bool = False,
+    ) -> None:
+        """Raises Conflict if the claim has no earlier data, unless its owner has excluded it from backups."""
+        api, claim, at = self._api, versions.claim, moment.at
+        check_settled(api.view, api.namespace, claim)
+        versions = await with_target(api.deps, api.identity, api.namespace, versions, moment)
+        data = versions.choose(moment) if had_data or not moment.is_undo else None
+        if versions.unread and not (data and data.snapshot and data.snapshot == moment.point):
+            api.warn(f"a node that cannot be read may have data from nearer that time: {versions.unread}")
+        if data is None and not may_create and api.view.stored(CLAIM, api.namespace, claim) is None:
+            raise Conflict(
+                f"claim {claim} was deleted, and no trash or backup has its data. To bring it back anyway, or with a "
+                f"retained volume, first run `orchestr8 revert pvc/{claim} -n {api.namespace}`. The data of a deleted "
+                f"namespace returns with: orchestr8 revert namespace/{api.namespace}"
+            )
+        # Deleted data is better than none, but other data from a later time would not take the claim back.
+        if data and data.at > at and not moment.is_undo and not (data.entry and data.entry.origin.reason == DELETED):
+            data = None
+        if data is not None:
+            if data.at > at and not moment.is_undo:
+                self.kept.append(
+                    f"Claim {claim} has no data from before that time: it returns as it was when it was deleted."
+                )
+            self.add(data)
+            self._versions.append(versions)
+        elif unprotected is not None:
+            self.leave(unprotected, must_ask=not moment.is_undo)
+        elif moment.is_undo:
+            self.kept.append(f"Claim {claim} is left as it is: that rewind set none of its data aside.")
+        elif had_data or present_volume(api.view, api.namespace, claim):
+            raise Conflict(
+                f"nothing was changed, because claim {claim} has no snapshot or backup from before that time: "
+                f"{versions.describe_earliest(at)}. To go back without the data: orchestr8 rollout undo "
+                f"{self._subject.arguments}"
+            )
 
-    @property
-    def origin(self) -> str:
-        if self.replays_wal:
-            return "PostgreSQL's archive"
-        return "a snapshot" if self.snapshot else "the trash" if self.entry else "a backup"
+    async def add_deleted_claim(self, versions: ClaimVersions, since: dt.datetime) -> None:
+        """Give a claim that was deleted after a time the last data that it had."""
+        deleted = (each for each in versions.stored if each.entry and each.entry.origin.reason == DELETED)
+        if last := max((each.at for each in deleted if each.snapshot is None and each.at > since), default=None):
+            check_settled(self._api.view, self._api.namespace, versions.claim)
+            self.items += filter(None, [versions.first_trashed_after(last - dt.timedelta.resolution)])
+        else:
+            await self.add_claim(versions, DataMoment(self._api.deps.clock.now()), None, had_data=True)
 
+    def add(self, data: EarlierClaimData) -> None:
+        if data.backup and not self._api.may(operation_permission("create", self._api.namespace)):
+            raise Forbidden(
+                f"restoring claim {data.claim} from {data.origin} needs the role admin, or `create` on operations. "
+                f"A restore point needs neither: see `orchestr8 rollback {self._subject.arguments} --dry-run`"
+            )
+        self.items.append(data)
 
-class FoundSnapshot(NamedTuple):
-    info: SnapshotInfo
-    entry: TrashEntry | None
+    def leave(self, data: UnprotectedData, *, must_ask: bool) -> None:
+        """Name data that cannot go back. With ``must_ask``, raises Conflict unless its owner has excluded it."""
+        if data.reason == UNSUPPORTED and must_ask:
+            raise Conflict(
+                f"nothing was changed, because {data.name} has no earlier data: {data.why}. To leave it as it is, and "
+                f"rewind the rest, first run: {exclusion_command(data)}"
+            )
+        fate = "starts empty" if data.reason == TEMPORARY else "is left as it is"
+        self.kept.append(f"The {data.name} {fate} ({data.why}).")
 
-    @property
-    def at(self) -> dt.datetime:
-        """Prefer the master's time, which the history has too."""
-        noted = self.info.note.get("time")
-        return dt.datetime.fromisoformat(noted) if noted else self.info.created_at
-
-
-class ClaimVersions:
-    """The snapshots and trash entries of every volume that a claim of this name has had. Call ``read`` first."""
-
-    def __init__(self, api: RequesterApi, claim: str) -> None:
-        self._api, self._claim = api, claim
-        self._volume = present_volume(api.view, api.namespace, claim)
-        self._entries: list[TrashEntry] = []
-        self._nodes: dict[str, str] = {}  # by the ID of an entry that is on a node's own disk
-        self.snapshots: list[FoundSnapshot] = []
-        self.unread = ""
-
-    async def read(self) -> ClaimVersions:
-        api = self._api
-        for volume in api.view.list(PersistentVolume):
-            owner = volume.spec.claim_ref
-            is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
-            is_own = owner is not None and (owner.namespace, owner.name) == (api.namespace, self._claim)
-            if is_own and is_deleted and volume != self._volume:
-                raise Unavailable(f"a volume of claim {self._claim} is still being deleted or bound: try again")
-        if (present := snapshot_volume(api, self._claim)) is not None:
-            await self._list(present.node.metadata.name, present.volume.metadata.name, None)
-        trash = await survey_trash(api.view, api.deps.sessions, TrashListRequest(namespace=api.namespace))
-        self.unread = trash.describe_problems()
-        for item in trash.items:
-            if (origin := item.entry.origin).claim == self._claim and is_in_owning_namespace(api.view, origin):
-                self._entries.append(item.entry)
-                self._nodes[item.entry.id] = item.node if origin.layout.export is None else ""
-                if origin.layout.fs_type == BTRFS:
-                    await self._list(item.node, item.entry.id, item.entry)
-        return self
-
-    async def choose(self, at: dt.datetime) -> EarlierClaimData | None:
-        """Return the newest data from before the time, or else the volume of that time as it was later left."""
-        best = max((each for each in self.snapshots if each.at <= at), key=lambda each: each.at, default=None)
-        # A later change would have caused another periodic snapshot.
-        if best and (best.info.is_periodic or (at - best.at).total_seconds() <= PERIODIC_SNAPSHOT_SECONDS):
-            return self._from_snapshot(best)
-        api = self._api
-        found = [self._from_snapshot(best)] if best else []
-        if read_target(api.view) is not None:
-            for each in await list_backups(api.view, api.deps.sessions, api.namespace, self._claim, self._volume):
-                is_foreign = is_of_earlier_namespace(api.view, api.namespace, each, self._volume)
-                if each.at < at and not each.corrupt and not is_foreign:
-                    found.append(EarlierClaimData(claim=self._claim, at=each.at, backup=each.id))
-        return max(found, key=lambda each: each.at, default=self._first_trashed_after(at))
-
-    def choose_for_undo(self, point: str, at: dt.datetime, *, had_data: bool = True) -> EarlierClaimData | None:
-        """Return the data that a rewind has set aside. A volume without snapshots has gone to the trash whole."""
-        if found := next((each for each in self.snapshots if each.info.id == point), None):
-            return self._from_snapshot(found)
-        if had_data and any(each.at < at for each in self.snapshots):
-            raise Conflict(f"claim {self._claim} has no restore point {point}: use --at with a time before that rewind")
-        return self._first_trashed_after(at) if had_data else None
-
-    def _first_trashed_after(self, at: dt.datetime) -> EarlierClaimData | None:
-        later = (each for each in self._entries if each.trashed_at > at and each.origin.reason in (DELETED, REPLACED))
-        return next((self._data(each.trashed_at, each) for each in later), None)
-
-    def _from_snapshot(self, found: FoundSnapshot) -> EarlierClaimData:
-        return self._data(found.at, found.entry, found.info.id)
-
-    def _data(self, at: dt.datetime, entry: TrashEntry | None, snapshot: str = "") -> EarlierClaimData:
-        node = self._nodes[entry.id] if entry else ""
-        return EarlierClaimData(claim=self._claim, at=at, snapshot=snapshot, entry=entry, node=node)
-
-    async def _list(self, node: str, volume: str, entry: TrashEntry | None) -> None:
-        listed = await ask_node(
-            self._api, node, SNAPSHOT_LIST, SnapshotQuery(volume=volume, entry=entry.id if entry else "")
-        )
-        self.snapshots += (FoundSnapshot(each, entry) for each in listed.snapshots)
-
-
-async def find_in_archive(api: RequesterApi, claim: str, at: dt.datetime) -> EarlierClaimData | None:
-    """Return PostgreSQL's data of that very second, if it was archiving then. Raises Conflict for a gap."""
-    if read_target(api.view) is not None:
-        with suppress(NotFound):
-            if (point := (await read_history(api.deps, api.identity, api.namespace, [claim])).choose(at)).is_exact:
-                return EarlierClaimData(claim=claim, at=point.at, backup=LATEST, replays_wal=True)
-    return None
-
-
-def snapshot_volume(api: RequesterApi, claim: str) -> listing.BoundClaim | None:
-    """Return the claim with its volume and node, if it has data and supports snapshots."""
-    volume = present_volume(api.view, api.namespace, claim)
-    if volume is None or layout_of(volume).fs_type != BTRFS or DIRECTORY_CREATED not in volume.metadata.annotations:
+    def agreeing_time(self, at: dt.datetime) -> dt.datetime | None:
+        """If the claims return to different times, return the last second before ``at`` that gives them the same."""
+        if _agree(self.items):
+            return None
+        seconds = {_next_second(time) for each in self._versions for time in each.times()}
+        for candidate in sorted((each for each in seconds if each <= at), reverse=True)[:_CANDIDATES_MAX]:
+            with suppress(Conflict):  # the archive has a gap there
+                chosen = [each.choose(DataMoment(candidate)) for each in self._versions]
+                if all(each and each.at <= candidate for each in chosen) and _agree(filter(None, chosen)):
+                    return candidate
         return None
-    return listing.find(api.view, api.namespace, claim)
+
+    def destinations(self, workloads: Collection[Document]) -> dict[str, str]:
+        """Return the node for each claim's data, or "" for any node.
+
+        Data comes to its claim's node, wherever it was before. A claim without one joins those of its pods.
+        """
+        groups = [
+            {each.name for each in referenced_names(workload.get("spec")) if each.kind == CLAIM}
+            for workload in workloads
+        ]
+        nodes: dict[str, str] = {}
+        for data in self.items:
+            together = sorted({name for group in groups if data.claim in group for name in group})
+            known = (self._present_node(each) or nodes.get(each, "") for each in (data.claim, *together))
+            nodes[data.claim] = next(filter(None, known), data.node)
+        return nodes
+
+    def _present_node(self, claim: str) -> str:
+        view = self._api.view
+        volume = present_volume(view, self._api.namespace, claim)
+        node = node_holding(volume, view.list(Node)) if volume and is_locally_provisioned(volume) else None
+        return node.metadata.name if node is not None and node.is_ready else ""
 
 
-async def ask_node(
-    api: RequesterApi, node: str, method: RpcStream[Params, None, Received], request: Params
-) -> Received:
-    with trio.move_on_after(_NODE_SECONDS):
-        return await call_node(api.deps.sessions, node, method, request)
-    raise Unavailable(f"node {node} did not respond within {_NODE_SECONDS:.0f} s")
+def by_claim(unprotected: Iterable[UnprotectedData]) -> Mapping[str, UnprotectedData]:
+    return {each.claim: each for each in unprotected if each.claim}
+
+
+def _agree(data: Iterable[EarlierClaimData]) -> bool:
+    times = [each.at for each in data]
+    return not times or max(times) - min(times) < _AGREEMENT
+
+
+def _next_second(time: dt.datetime) -> dt.datetime:
+    return time.replace(microsecond=0) + dt.timedelta(seconds=1)

@@ -1,22 +1,38 @@
-"""Give an object an earlier version, through the API and with the requester's permissions."""
+"""The steps that give an object an earlier version, through the API and with the requester's permissions."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import NamedTuple
 
+import msgspec
+
 from orchestr8.api.operation import CLAIM
+from orchestr8.api.patch import JSON_PATCH
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL
 from orchestr8.api.storage.volume import AWAITS_RESTORE
+from orchestr8.api.well_known import CHANGE_CAUSE
+from orchestr8.api.workloads.revision_list import Revision, rolled_back
+from orchestr8.applications.boundary import WORKLOAD_KINDS
+from orchestr8.applications.databases.objects import Database
+from orchestr8.applications.databases.upgrade import serving
+from orchestr8.applications.followers import FOLLOWS, updated_follower
 from orchestr8.applications.objects import Document, annotations_of
-from orchestr8.errors import Unavailable
+from orchestr8.applications.rollback import restored_template
+from orchestr8.applications.version_names import version_name
+from orchestr8.errors import Conflict, Unavailable
 from orchestr8.manifests import diff
 from orchestr8.manifests.user_fields import authored_part
 from orchestr8.master.apiserver.object_client import RequestRejected
-from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.requester import WRITE_ATTEMPTS, RequesterApi
 from orchestr8.master.history.bodies import creation_body, update_body
+from orchestr8.master.past.databases import claim_like
 from orchestr8.master.past.stopping import resumed
 from orchestr8.master.past.versions import label_of
 from orchestr8.store.command import Key
+
+_FIELD_MANAGER = "orchestr8-rollback"
 
 
 class ObjectChange(NamedTuple):
@@ -28,7 +44,7 @@ class ObjectChange(NamedTuple):
 
     def describe(self) -> str:
         if self.live and self.body:
-            return f"{label_of(self.key)}: {diff.summary(resumed(self.live), self.body) or 'starts again'}"
+            return f"{label_of(self.key)}: {describe_change(resumed(self.live), self.body) or 'starts again'}"
         return f"{label_of(self.key)} is {'deleted' if self.live else 'created again'}"
 
     async def send(self, api: RequesterApi, *, dry_run: bool = False) -> None:
@@ -47,6 +63,119 @@ class ObjectChange(NamedTuple):
             await api.client.request("DELETE", target, **query)
         if self.body and not (self.live and dry_run):
             await api.write(creation_body(self.body, api.view), dry_run=dry_run)
+
+
+class TemplateChange(NamedTuple):
+    """A patch of a workload. It is derived again from each version, so that it keeps concurrent changes of others."""
+
+    key: Key
+    live: Document
+    change: Callable[[Document], Document]
+    revision: int = 0
+
+    @property
+    def body(self) -> Document:
+        return self.change(self.live)
+
+    def describe(self) -> str:
+        summary = describe_change(resumed(self.live), resumed(self.body))
+        return f"{label_of(self.key)}{f' returns to revision {self.revision}' if self.revision else ''}: {summary}"
+
+    async def send(self, api: RequesterApi, *, dry_run: bool = False) -> None:
+        await patch_workload(api, self.key, self.change, dry_run=dry_run)
+
+
+Change = ObjectChange | TemplateChange
+
+
+def describe_change(before: Document, after: Document) -> str:
+    """Summarise a change. For a new image, that is the two versions."""
+    if before["kind"] in WORKLOAD_KINDS and images_in(before) != images_in(after):
+        old, new = document_version(before), document_version(after)
+        return f"{old} → {new}" if old != new else f"another build of {new}"
+    return diff.summary(before, after)
+
+
+def document_version(workload: Document) -> str:
+    return version_name(annotations_of(workload).get(CHANGE_CAUSE, ""), images_in(workload))
+
+
+def images_in(workload: Document) -> list[str]:
+    pod = workload["spec"].get("jobTemplate", workload)["spec"]["template"]["spec"]
+    return [each.get("image", "") for each in pod["containers"]]
+
+
+async def patch_workload(
+    api: RequesterApi, key: Key, change: Callable[[Document], Document], *, dry_run: bool = False
+) -> None:
+    """Change a workload if it exists. A rollback needs only the permission to patch it."""
+    for remaining in reversed(range(WRITE_ATTEMPTS)):
+        await api.deps.store.read_barrier()
+        if (stored := api.view.stored(*key)) is None:
+            return
+        live = msgspec.json.decode(stored.json)
+        if (changed := change(live)) == live:
+            return
+        fields = {f"/metadata/{name}": changed["metadata"].get(name, {}) for name in ("labels", "annotations")}
+        fields |= {"/metadata/resourceVersion": str(stored.revision), "/spec": changed["spec"]}
+        patch = [{"op": "add", "path": path, "value": value} for path, value in fields.items()]
+        try:
+            await api.client.request(
+                "PATCH",
+                api.target(key.kind, key.name),
+                patch,
+                JSON_PATCH,
+                fieldManager=_FIELD_MANAGER,
+                dryRun="All" if dry_run else "",
+            )
+        except RequestRejected as error:
+            await api.deps.store.read_barrier()
+            if error.status != 409 or not remaining or api.view.stored(*key) is stored:
+                raise
+        else:
+            api.warn(*api.client.warnings)
+            return
+
+
+def template_changes(
+    api: RequesterApi, revisions: Mapping[Key, Revision], followers: Iterable[Key], then: Callable[[Document], Document]
+) -> list[TemplateChange]:
+    """Return the changes that restore the revisions, and give the ``followers`` their images and variables.
+
+    ``then`` is applied last, and may keep a workload stopped.
+    """
+
+    def read(key: Key) -> Document:
+        if (stored := api.view.stored(*key)) is None:
+            raise Conflict(f"{label_of(key)} was deleted")
+        return dict(msgspec.json.decode(stored.json))
+
+    def restore(revision: Revision, live: Document) -> Document:
+        return then(rolled_back(resumed(live), revision))
+
+    def follow(main: Document, live: Document) -> Document:
+        return then(updated_follower(resumed(live), main))
+
+    changes = [TemplateChange(key, read(key), partial(restore, each), each.number) for key, each in revisions.items()]
+    for key in followers:
+        followed = Key("Deployment", key.namespace, read(key)["metadata"].get("labels", {}).get(FOLLOWS, ""))
+        if revision := revisions.get(followed):
+            main = rolled_back(read(followed), revision)
+            main["spec"]["template"] = restored_template(read(followed), revision)
+            changes.append(TemplateChange(key, read(key), partial(follow, main)))
+    return [each for each in changes if each.body["spec"] != each.live["spec"]]
+
+
+async def database_changes(api: RequesterApi, database: Database, then: Callable[[Document], Document]) -> list[Change]:
+    """Return the changes that switch a database to the claim and image of another major version."""
+    key, claim_key = Key("Deployment", api.namespace, database.name), Key(CLAIM, api.namespace, database.claim)
+    live = await api.find(key.kind, key.name)
+    if live is None or (present := Database.of(live)) is None:
+        raise Conflict(f"database {database.name} was deleted")
+    changes: list[Change] = [TemplateChange(key, live, lambda each: then(serving(resumed(each), database)))]
+    if await api.find(CLAIM, database.claim) is None and (model := await api.find(CLAIM, present.claim)):
+        changes.insert(0, ObjectChange(claim_key, None, _unbound(claim_like(model, database.claim))))
+    return changes
 
 
 async def find_change(api: RequesterApi, key: Key, wanted: Document | None) -> ObjectChange | None:

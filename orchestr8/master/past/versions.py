@@ -1,16 +1,15 @@
-"""Reconstruct a namespace's objects at an earlier time, and find those of one application."""
+"""Reconstruct a namespace's objects at an earlier time."""
 
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable
 
 import msgspec
 
+from orchestr8.api.meta import controller_of
 from orchestr8.api.operation import CLAIM
-from orchestr8.applications.boundary import MEMBER_KINDS, application_of, referenced_names
+from orchestr8.applications.boundary import MEMBER_KINDS, REFERRING_KINDS, Boundaries, Outline, Ref, outline_of
 from orchestr8.applications.clone import ISSUED_MARKS
-from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.errors import Conflict, Forbidden, Unavailable
@@ -39,6 +38,8 @@ class NamespaceVersion:
         stored = (each for kind in MEMBER_KINDS for each in api.view.stored_list(kind, api.namespace))
         # Pods keep using a claim that is being deleted.
         self.json = {e.key: e.json for e in stored if e.kind == CLAIM or not e.obj.metadata.deletion_timestamp}
+        jobs = (each for each in api.view.stored_list("Job", api.namespace) if not controller_of(each.obj))
+        self._jobs = [outline_of(msgspec.json.decode(each.json)) for each in jobs]
         self._namespace = api.namespace
         self.errors: dict[Key, Conflict | Forbidden] = {}
 
@@ -53,20 +54,15 @@ class NamespaceVersion:
             return updated_follower(document, main)  # the history omits that controller's writes
         return document
 
-    def own_keys(self, application: str) -> set[Key]:
-        own = {key for key in self.json if application_of(self._labels(key)) == application}
-        names = {key.name for key in own if key.kind == "Deployment"}
-        own |= {key for key in self.json if self._labels(key).get(FOLLOWS) in names}
-        scalers = (key for key, json in self.json.items() if json and key.kind == "HorizontalPodAutoscaler")
-        targets = {key: msgspec.json.decode(self.json[key])["spec"]["scaleTargetRef"] for key in scalers}
-        return own | {key for key, each in targets.items() if Key(each["kind"], key.namespace, each["name"]) in own}
+    def boundaries(self) -> Boundaries:
+        """A rewind leaves Jobs alone, so each version has the present ones."""
 
-    def member_keys(self, application: str) -> set[Key]:
-        """Return the objects of the application and its databases, and those that they refer to."""
-        keys = {key for key in self.own_keys(application) if key.kind != CLAIM}
-        secrets = {key.name for key in self._references(keys) if key.kind == "Secret"}
-        keys |= {key for key in self.json if key.kind != CLAIM and self._labels(key).get(DATABASE_LABEL) in secrets}
-        return keys | self._references(keys)
+        def outline(key: Key) -> Outline:
+            if key.kind in REFERRING_KINDS:
+                return outline_of(msgspec.json.decode(self.json[key]))
+            return Outline(Ref(key.kind, key.name), self._labels(key))
+
+        return Boundaries([*(outline(key) for key, json in self.json.items() if json), *self._jobs])
 
     def is_generated(self, key: Key) -> bool:
         found = self.find(key)
@@ -74,19 +70,21 @@ class NamespaceVersion:
             export.is_created_by_cluster(found) or not ISSUED_MARKS.isdisjoint(annotations_of(found))
         )
 
-    def _references(self, keys: Iterable[Key]) -> set[Key]:
-        specs = (each.get("spec") for each in map(self.find, keys) if each)
-        return {Key(kind, self._namespace, name) for spec in specs for kind, name in referenced_names(spec)}
-
     def _labels(self, key: Key) -> dict[str, str]:
         return msgspec.json.decode(json, type=_Labelled).metadata.labels if (json := self.json.get(key)) else {}
 
 
-async def read_revisions(api: RequesterApi) -> Ledger:
+async def caught_up_history(api: RequesterApi) -> History:
     history = api.deps.history
     assert isinstance(history, History)
     await api.deps.store.read_barrier()
     await history.catch_up()
+    return history
+
+
+async def read_revisions(api: RequesterApi) -> Ledger:
+    """Return the complete history of objects. Raises Unavailable."""
+    history = await caught_up_history(api)
     if history.gaps:
         raise Unavailable("this master is still fetching the history from the others: try again in a minute")
     return history.revisions

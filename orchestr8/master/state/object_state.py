@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 
+from orchestr8.api.fields import change
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.workloads.replicas import ReplicaSet
+from orchestr8.api.workloads.replicas import Deployment, DeploymentStrategy, ReplicaSet
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future
 
@@ -54,3 +55,10 @@ def earliest(*moments: datetime | None) -> datetime | None:
 def is_controlled_by(obj: Object, uid: str) -> bool:
     owner = controller_of(obj)
     return owner is not None and owner.uid == uid
+
+
+def replacing_all_pods(workload: Object) -> Object:
+    """Return the workload for a simulation in which no pod of an earlier template is created again."""
+    if not isinstance(workload, Deployment):
+        return workload
+    return change(workload, spec=change(workload.spec, strategy=DeploymentStrategy(type="Recreate")))

@@ -13,20 +13,22 @@ import trio
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.operation import (
-    DATABASE_RESTORE,
+    CLAIM,
     DATABASE_UPGRADE,
     FAILED,
     MOVE,
     RESTORE,
     REWIND,
-    ROLLBACK,
     WARNING,
     WORK_FAILED,
     Operation,
     OperationFailure,
     OperationSpec,
+    RewindParameters,
     ServedBefore,
     SiteOutage,
+    convert_or_default,
+    undo_rewind_command,
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, claims_tied_to, uses_claim
@@ -35,8 +37,10 @@ from orchestr8.master.access.lost_requesters import is_cancelled
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.ingress.site_probe import probe_site
+from orchestr8.master.operations.declarations import rewound_members
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
@@ -182,8 +186,8 @@ def _repair_command(operation: Operation) -> str:
     if operation.spec.type == RESTORE:
         entries = "orchestr8 volume list --deleted"
         return f"orchestr8 volume restore {target} -n {namespace} --from ENTRY  # the previous data is in: {entries}"
-    if operation.spec.type in (ROLLBACK, REWIND):
-        return f"orchestr8 rollback {target} -n {namespace} --to-point {operation.status.result['undoPoint']}"
+    if operation.spec.type == REWIND:
+        return undo_rewind_command(operation, operation.status.result["undoPoint"])
     return ""
 
 
@@ -253,11 +257,13 @@ async def _probe_patiently(run: OperationRun, host: str) -> ProxyResult | None:
 
 def _affected_pods(view: View, operation: Operation) -> list[Pod]:
     pods, spec = filter(is_active, view.list(Pod, operation.namespace)), operation.spec
-    if spec.type in (ROLLBACK, REWIND):  # of every volume in the namespace that has snapshots
-        target = spec.target.replace("/", f" {operation.namespace}/")
-        return [pod for pod in pods if claims_of(pod) or top_owner(view, pod) == target]
-    if spec.type == DATABASE_RESTORE:
-        return [pod for pod in pods if top_owner(view, pod) == spec.target.replace("/", f" {operation.namespace}/")]
+    if spec.type == REWIND:
+        if convert_or_default(spec.parameters, RewindParameters).rolls_out:  # it stops nothing
+            return []
+        members = rewound_members(boundaries_in(view, operation.namespace), operation)
+        owners = {f"{each.kind.lower()} {operation.namespace}/{each.name}" for each in members}
+        claims = {each.name for each in members if each.kind == CLAIM}
+        return [pod for pod in pods if top_owner(view, pod) in owners or not claims.isdisjoint(claims_of(pod))]
     return [pod for pod in pods if uses_claim(pod, _claim_of(spec))]
 
 

@@ -40,7 +40,7 @@ def _pending_restore_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
 
 
 def _orphaned_lock_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
-    from orchestr8.master.storage.rollback.runner import orphaned_lock_jobs
+    from orchestr8.master.storage.access.orphaned_locks import orphaned_lock_jobs
 
     return orphaned_lock_jobs(deps)
 

@@ -1,7 +1,6 @@
-"""The record of an unfinished rollback with data, which is kept on each of its volumes. Pure.
+"""The locks that never expire, and the record that a rollback with data of 0.3.0 or earlier kept beside them. Pure.
 
-An ordinary volume lock expires when its master dies. That is unsafe once a rollback has begun to replace data, because
-the new image would start on the old data. The rollback therefore switches to a lock that does not expire.
+A volume with such a record may not match its workload's images, so it stays locked until a rewind replaces its data.
 """
 
 from __future__ import annotations
@@ -17,23 +16,15 @@ NEVER_EXPIRES = "9999-01-01T00:00:00+00:00"
 
 
 class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Everything that is needed to finish a rollback. ``fingerprint`` identifies the images of ``revision``.
-
-    ``store_revision`` shows whether the cluster's state was restored since the start. Earlier releases omit it.
-    """
+    """The rollback was returning the ``workload`` to the restore point ``snapshot``."""
 
     workload: str
-    revision: int
-    fingerprint: str
     snapshot: str
-    undo_revision: int
-    undo_snapshot: str
     started_at: dt.datetime
-    store_revision: int = 0
 
     def command(self, namespace: str) -> str:
-        """Return the command that follows the rollback, or finishes it if the leader does not."""
-        return f"orchestr8 rollback {self.workload} -n {namespace} --with-data"
+        """Return the command that finishes the rollback."""
+        return f"orchestr8 rollback {self.workload} -n {namespace} --to-point {self.snapshot}"
 
 
 def unfinished_rollback(volume: PersistentVolume) -> RollbackRecord | None:

@@ -35,6 +35,7 @@ class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class ReadRequest(ReplaceRequest, frozen=True, kw_only=True):
+    version: str = ""  # the ID of a snapshot or trash entry to read instead of the present data
     with_notes: bool = False  # asks for ArchiveNotes after the last chunk
 
 

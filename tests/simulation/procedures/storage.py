@@ -130,9 +130,15 @@ class _Volumes(FakeVolumes):
         await super().undelete(name, entry_id, replaced)
         self.disks.move(entry_id, name)
 
+    def earlier_data(self, name: str, version: str) -> bytes | None:
+        found = (data for info, data in self.disks.taken.values() if (info.volume, info.id) == (name, version))
+        return next(found, super().earlier_data(name, version))
+
     @asynccontextmanager
-    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with super().read(name, on_notes) as pieces:
+    async def read(
+        self, name: str, on_notes: Callable[[ArchiveNotes], None], version: str = ""
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
+        async with super().read(name, on_notes, version) as pieces:
             data = b"".join([piece async for piece in pieces])
         async with aclosing(_trickle(data, self.transfer_seconds)) as slowly:
             yield slowly

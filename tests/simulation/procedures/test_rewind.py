@@ -101,7 +101,9 @@ async def test_rewind_is_previewed_and_undone(shop, autojump_clock):
         second, viewer = await observe(cluster), await grant(cluster, "view")
 
         timeline = await cluster.fail("rollback app/shop", 2)
-        assert re.search(r"change \S+ secret/keys.*restore point.*release \S+ deployment/shop: \S+:v2", timeline)
+        assert re.search(
+            r"change \S+ secret/keys.*release \S+ deployment/shop: shop:v2 \(revision 2, current\); undo", timeline
+        )
         assert "secret/" not in await cluster.run(f"rollback app/shop --dry-run {viewer}")
         assert "cannot patch" in (await cluster.attempt(f"rollback app/shop --at {at} --yes {viewer}")).output
         assert "did not exist" in await cluster.fail("rollback app/shop --at '1h ago'", 3)

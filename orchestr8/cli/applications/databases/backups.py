@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any
 
 import click
 
+from orchestr8.api.operation import BACKUP_PREFIX
 from orchestr8.cli.applications.databases.lookup import DATABASES_PATH, find_database
-from orchestr8.cli.data.volumes.backups import warn_of_damage
-from orchestr8.cli.data.volumes.common import claim_path
-from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
+from orchestr8.cli.applications.rollouts.rollout import wait_for_rollouts, workloads_among
+from orchestr8.cli.data.volumes.restarted_pods import timeout_option
 from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.objects.operations.rewind import RewindRequest, rewind
 from orchestr8.cli.options.arguments import output_option, yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.options.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.output import printing
-from orchestr8.cli.output.wrapping import confirm, echo
+from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.errors import Forbidden
 from orchestr8.util.sizes import format_size
@@ -34,7 +34,9 @@ def list_backups(cluster: Cluster, name: str, output_format: str | None) -> None
 
     The list includes the backups from before a major upgrade.
     """
-    found = _request(cluster, find_database(cluster, name).name, "backups", None)
+    found = run_with_progress(
+        cluster, f"{DATABASES_PATH}/{cluster.namespace}/{find_database(cluster, name).name}/backups", None, ""
+    )
     if output_format:
         printing.show_object(found, output_format)
     elif not found["backups"]:
@@ -59,42 +61,35 @@ Examples:
 @click.option("--at", metavar="TIME", help=AT_HELP)
 @click.option("--from", "source", metavar="ID", help="The ID of a backup; default: latest.")
 @click.option("--image", default="", metavar="IMAGE", help="Image for another major version; default: its earlier one.")
+@click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
 @yes_option
 @timeout_option
 @with_cluster
 def restore(
-    cluster: Cluster, name: str, at: str | None, source: str | None, image: str, yes: bool, wait_seconds: float
+    cluster: Cluster,
+    name: str,
+    at: str | None,
+    source: str | None,
+    image: str,
+    dry_run: bool,
+    yes: bool,
+    wait_seconds: float,
 ) -> None:
     """Restore a database to a time or from a backup.
 
     PostgreSQL returns to the exact second, with the major version that it had then. MariaDB and Valkey return to the
-    nearest earlier snapshot or backup. The replaced data goes to the trash.
+    nearest earlier snapshot or backup. The command prints how to undo the restore.
     """
     if source == "" or (at is not None and source):
         raise click.UsageError("specify either --at TIME or --from ID")
-    body = {"source": source or "latest"}
-    database = find_database(cluster, name)
-    path = claim_path(cluster, database.claim, "restore")
+    database, to = find_database(cluster, name), f"{BACKUP_PREFIX}{source or 'latest'}"
     if at is not None:
-        body["at"] = parse_time(at, cluster.clock.now()).isoformat()
-        echo(f"--at {at} means {format_time(body['at'])}", err=True)
-    if body == {"source": "latest"}:
-        plan = run_with_progress(cluster, path, {**body, "dryRun": True}, "") | {"claim": database.claim}
-        body["source"] = plan["source"]
-        warn_of_damage(plan, plan["source"])
-    else:
-        plan = _request(cluster, name, "restore-plan", body | {"image": image})
-    if plan["note"]:
-        echo(f"note: {plan['note']}", err=True)
-    state = f"as of {format_time(plan['at'])}" + (f", with {plan['image']}" if plan["claim"] != database.claim else "")
-    if not yes:
-        confirm(f"This restarts database {name} {state}. Its present data goes to the trash. Continue?")
-    if plan["claim"] != database.claim:
-        _request(cluster, name, "restore", body | {"claim": plan["claim"], "image": plan["image"]})
-    else:
-        with waiting_for_pods(cluster, database.claim, wait_seconds):
-            run_with_progress(cluster, path, body, "restored")
-    echo(f"restored database {name} {state}")
+        to = parse_time(at, cluster.clock.now()).isoformat()
+        echo(f"--at {at} means {format_time(to)}", err=True)
+    request = RewindRequest(cluster.namespace, f"database/{database.name}", to, image=image)
+    plan = rewind(cluster, request, dry_run=dry_run, yes=yes)
+    if wait_seconds and not dry_run:
+        wait_for_rollouts(cluster, workloads_among(cluster, plan["restarted"], cluster.namespace), wait_seconds)
 
 
 def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
@@ -108,7 +103,3 @@ def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
             elif archive.get("epoch"):
                 described[claim] = "known after the next backup"
     return described
-
-
-def _request(cluster: Cluster, name: str, verb: str, body: dict[str, str] | None) -> Any:
-    return run_with_progress(cluster, f"{DATABASES_PATH}/{cluster.namespace}/{name}/{verb}", body, "restored")

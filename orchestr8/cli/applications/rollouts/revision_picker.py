@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 from urllib.parse import quote
 
 import click
 
 from orchestr8.api.workloads.revision_list import Revision
-from orchestr8.cli.objects.workloads.rollouts import no_earlier_revision
+from orchestr8.cli.objects.operations.rewind import has_terminal
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
@@ -17,9 +16,9 @@ from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 Row = dict[str, Any]
 
 
-def fetch_revisions(cluster: Cluster, item: ResourceRef) -> list[Row]:
+def fetch_revisions(cluster: Cluster, item: ResourceRef) -> Row:
     path = f"/orchestr8/v1/revisions/{quote(item.namespace)}/{item.resource.plural}/{quote(item.name)}"
-    return list(cluster.api.get(path)["revisions"])
+    return dict(cluster.api.get(path))
 
 
 def print_revisions(rows: list[Row]) -> None:
@@ -44,24 +43,22 @@ def _format_health(row: Row) -> str:
     return "unknown" if seconds is None or row["isOlder"] else "never"
 
 
-def choose_revision(item: ResourceRef, rows: list[Row], *, asks: bool) -> int:
-    """Return the suggested revision, or prompt for one.
+def choose_revision(item: ResourceRef, listing: Row, *, asks: bool) -> int:
+    """Prompt for a revision, or return 0 for the suggested one.
 
     The prompt fails without a terminal, so that a script does not assume that it rolled back.
     """
-    offered = [str(row["number"]) for row in rows if not row["isCurrent"]]
-    if not offered:
-        raise no_earlier_revision(item, [row["number"] for row in rows])
-    if not asks:
-        return int(offered[0])
+    offered, suggested = (
+        [str(row["number"]) for row in listing["revisions"] if not row["isCurrent"]],
+        listing["suggested"],
+    )
+    if not (asks and offered) or (suggested is None and not has_terminal()):
+        return 0
     if not has_terminal():
-        command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {offered[0]}"
+        command = f"orchestr8 rollout undo {item.text} -n {item.namespace} --to-revision {suggested}"
         raise Failure("nothing was changed because no revision was specified", command, exit_code=2)
-    return int(click.prompt("\nRevision", type=click.Choice(offered), default=offered[0], show_choices=False))
-
-
-def has_terminal() -> bool:
-    return sys.stdin.isatty()
+    default = None if suggested is None else str(suggested)
+    return int(click.prompt("\nRevision", type=click.Choice(offered), default=default, show_choices=False))
 
 
 def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:

@@ -6,17 +6,23 @@ from typing import Any
 
 import click
 
-from orchestr8.api.operation import REWIND_POINT_PREFIX
-from orchestr8.cli.applications.rollouts import revision_picker
-from orchestr8.cli.applications.rollouts.rewind import print_timeline, rewind
-from orchestr8.cli.applications.rollouts.rollout import to_point_option, undo_rollouts, with_data_option
+from orchestr8.cli.applications.rollouts.rollout import (
+    selected_workloads,
+    to_point_option,
+    undo_rollouts,
+    wait_for_rollouts,
+    with_data_option,
+    workloads_among,
+)
+from orchestr8.cli.applications.rollouts.timeline import print_timeline
+from orchestr8.cli.objects.operations.rewind import RewindRequest, has_terminal, include_option, rewind, target_of
 from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.options.arguments import yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.options.times import AT_HELP, parse_time
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
-from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.cli.transport.cluster import Cluster, duration_seconds
 from orchestr8.errors import NotFound
 
 
@@ -27,8 +33,8 @@ Examples:
   orchestr8 rollback app/shop --at 14:31:59      # Restore the objects and data of that second
   orchestr8 rollback deploy/web                  # Same as: rollout undo deploy/web --interactive
   orchestr8 rollback deploy/web --to-revision 3  # Same as: rollout undo deploy/web --to-revision 3
-  orchestr8 rollback deploy/web --with-data      # Restore the previous image and the data from before the change
-  orchestr8 rollback deploy/web --to-point POINT # Restore a point that `rollout history` lists
+  orchestr8 rollback app/shop --with-data        # Restore the previous image and the data from before the change
+  orchestr8 rollback app/shop --to-point POINT   # Restore a point from the timeline
 """
 )
 @click.argument("what", nargs=-1, required=True, metavar="KIND/NAME | NAME", shell_complete=complete_names())
@@ -39,6 +45,7 @@ Examples:
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_data_option
 @to_point_option
+@include_option
 @yes_option
 @with_cluster
 def rollback(
@@ -46,33 +53,43 @@ def rollback(
 ) -> None:
     """Return to an earlier release or time.
 
+    Without options, only the version goes back. With --with-data, the data also returns to the restore point from
+    before the bad image first ran, even after a plain rollback.
+
     --at rewinds an application, even a deleted one, to a second of the last seven days: its image, variables, Secrets
     and other objects, and PostgreSQL. Files come from the nearest earlier snapshot, usually at most five minutes
-    older. It shows the changes first, and can be undone.
+    older.
 
-    With --with-data, the default is the restore point from before the bad image first ran, even after a plain
-    rollback. The command lists the writes that it will discard, and asks for confirmation.
+    The command shows the changes first, and prints how to undo them. It changes no other application, and leaves a
+    shared database, claim, Secret or ConfigMap alone unless you include it.
     """
     items = cluster.items(what) if len(what) > 1 or "/" in what[0] else []
-    app = items[0].name if len(items) == 1 and items[0].resource.is_application else ""
+    is_app = len(items) == 1 and items[0].resource.is_application and bool(items[0].name)
     point = options["to_point"]
-    if at is not None and (not app or to_revision or point is not None):
-        raise click.UsageError(
-            "--at needs one application, such as app/shop, and excludes --to-revision and --to-point"
-        )
-    if at is not None or (app and not to_revision and (point or "").startswith(REWIND_POINT_PREFIX)):
-        to = point if at is None else parse_time(at, cluster.clock.now()).isoformat()
-        rewind(cluster, app, to, dry_run=options["dry_run"], yes=options["yes"])
+    if at is not None:
+        if to_revision or point is not None or len(items := selected_workloads(cluster, what, SelectionOptions())) != 1:
+            raise click.UsageError(
+                "--at needs one application, such as app/shop, and excludes --to-revision and --to-point"
+            )
+        to = parse_time(at, cluster.clock.now()).isoformat()
+        request = RewindRequest(items[0].namespace, target_of(items[0]), to, include=options["include"])
+        wait_seconds = duration_seconds(options["timeout"])
+        plan = rewind(cluster, request, dry_run=options["dry_run"], yes=options["yes"])
+        if options["wait"] and not options["dry_run"]:
+            wait_for_rollouts(cluster, workloads_among(cluster, plan["restarted"], request.namespace), wait_seconds)
         return
-    interactive = not with_data and point is None
-    has_timeline = bool(app) and interactive and not to_revision and print_timeline(cluster, app)
-    if has_timeline and not (options["dry_run"] or options["yes"] or revision_picker.has_terminal()):
+    interactive = not with_data and point is None and not to_revision
+    has_timeline = is_app and interactive and print_timeline(cluster, items[0])
+    if has_timeline and not (options["dry_run"] or options["yes"] or has_terminal()):
         hint = "without a terminal, add --yes for the last healthy release, or choose with --at or --to-revision"
         raise Failure("nothing was changed because no time or revision was specified", hint, 2)
     options |= {"to_revision": to_revision or 0, "interactive": interactive, "with_data": with_data}
     try:
-        undo_rollouts(cluster, what, SelectionOptions(), **options)
+        undo_rollouts(
+            cluster, what, SelectionOptions(), is_kubectl_form=False, lists_revisions=not has_timeline, **options
+        )
     except NotFound as error:  # the application was deleted, or has had only one release
         if not has_timeline:
             raise
-        raise Failure(f"nothing was changed: {error.message}", "choose a time with --at", NOT_FOUND) from error
+        if not options["dry_run"]:
+            raise Failure(f"nothing was changed: {error.message}", "choose a time with --at", NOT_FOUND) from error

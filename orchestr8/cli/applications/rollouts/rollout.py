@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import contextlib
-from functools import partial
 from typing import Any
 
 import click
 
+from orchestr8.api.operation import PREVIOUS, REVISION_PREFIX
 from orchestr8.api.well_known import RESTARTED_AT
 from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli.applications.rollouts import revision_picker
-from orchestr8.cli.applications.rollouts.project_rollback import check_other_services, project_among, roll_back_project
-from orchestr8.cli.applications.rollouts.restore_points import print_restore_points
-from orchestr8.cli.applications.rollouts.with_data import roll_back_with_data
+from orchestr8.cli.applications.rollouts.timeline import print_restore_points
 from orchestr8.cli.objects.operations import commands as operations
 from orchestr8.cli.objects.operations.releases import check_no_release
+from orchestr8.cli.objects.operations.rewind import RewindRequest, include_option, rewind, roll_out, target_of
 from orchestr8.cli.objects.operations.rollout_waits import wait_for_application, wait_for_followers, wait_rolled_out
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.objects.workloads.applications import all_workloads, main_workload
@@ -30,7 +29,7 @@ from orchestr8.cli.options.arguments import yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.output import printing
-from orchestr8.cli.output.wrapping import confirm, echo
+from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.errors import BadRequest, NotFound
@@ -144,6 +143,7 @@ Examples:
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_data_option
 @to_point_option
+@include_option
 @yes_option
 @with_selection_options
 @with_cluster
@@ -204,72 +204,69 @@ def undo_rollouts(
     with_data: bool,
     to_point: str | None,
     yes: bool,
+    include: tuple[str, ...],
+    is_kubectl_form: bool = True,
+    lists_revisions: bool = True,
 ) -> None:
-    """Roll back the selected workloads. A ``to_revision`` of 0 means the previous revision, or a prompt."""
+    """Roll back the selected workloads. A ``to_revision`` of 0 means the previous revision, or a prompt.
+
+    In kubectl's form, a workload is patched as kubectl would. The leader performs every other rollback.
+    """
     if to_point == "" or (to_point and (to_revision or interactive)):
         raise click.UsageError("--to-point needs a restore point, and excludes --to-revision and --interactive")
     wait_seconds, with_data = duration_seconds(timeout), with_data or bool(to_point)
+    if include and not with_data:
+        raise click.UsageError(
+            "--include needs --with-data, --to-point or --at: a plain rollback changes nothing shared"
+        )
     items = selected_workloads(cluster, what, selection)
     if (interactive or with_data) and len(items) != 1:
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
-    for item in () if dry_run else items:
-        if item.resource.kind == "Deployment" or item.resource.is_application:
-            check_no_release(cluster, item)
-    project = project_among(cluster, items, to_revision)
-    if project is not None and not with_data:
-        for each in roll_back_project(cluster, project, asks=interactive and not yes, dry_run=dry_run):
-            if wait:
-                wait_rolled_out(cluster, each, each.namespace, wait_seconds)
-        return
-    items = project.workloads(cluster)[:1] if project else [main_workload(cluster, each) for each in items]
-    if interactive and not to_revision:
-        rows = revision_picker.fetch_revisions(cluster, items[0])
-        revision_picker.print_revisions(rows)
-        if dry_run and all(row["isCurrent"] for row in rows):
-            return
-        to_revision = revision_picker.choose_revision(items[0], rows, asks=not (yes or dry_run))
-        _print_diff(cluster, items[0], to_revision)
-        if dry_run:
-            return
-        if not (with_data or yes):
-            confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True)
-    restarted: list[ResourceRef] = []
+    changed: list[ResourceRef] = []
     for item in items:
+        if is_kubectl_form and not (with_data or interactive or item.resource.is_application):
+            _roll_back(cluster, item, to_revision, dry_run=dry_run)
+            changed.append(item)
+            continue
+        if interactive and not to_revision and len(workloads := all_workloads(cluster, [item])) == 1:
+            rows = revision_picker.fetch_revisions(cluster, workloads[0])
+            if lists_revisions:
+                revision_picker.print_revisions(rows["revisions"])
+            if dry_run and rows["suggested"] is None:
+                return
+            to_revision = revision_picker.choose_revision(workloads[0], rows, asks=not (yes or dry_run))
+        to = to_point or (f"{REVISION_PREFIX}{to_revision}" if to_revision else PREVIOUS)
+        request = RewindRequest(item.namespace, target_of(item), to, with_data, include)
         if with_data:
-            check = partial(check_other_services, cluster, project, item) if project else None
-            owners = roll_back_with_data(cluster, item, to_revision, to_point or "", check, dry_run=dry_run, yes=yes)
-            restarted = _workloads_among(cluster, owners, item.namespace)
-        elif dry_run:
-            _print_diff(cluster, item, to_revision)
+            names = rewind(cluster, request, dry_run=dry_run, yes=yes)["restarted"]
         else:
-            _roll_back(cluster, item, to_revision)
+            plan = roll_out(cluster, request, dry_run=dry_run, asks=interactive and not yes, shows_diff=interactive)
+            names = [each["workload"] for each in plan["templates"]]
+        changed += workloads_among(cluster, names, item.namespace)
     if wait and not dry_run:
-        for item in items:
-            wait_rolled_out(cluster, item, item.namespace, wait_seconds)
-            if item.resource.kind == "Deployment":
-                wait_for_followers(cluster, item, wait_seconds)
-        for other in (each for each in restarted if each.text != items[0].text):
-            with contextlib.suppress(NotFound):
-                wait_rolled_out(cluster, other, other.namespace, wait_seconds)
-    elif restarted:
-        echo("If pods are still starting, wait for them with:")
-        for each in restarted:
-            echo(f"  orchestr8 rollout status {each.text} -n {each.namespace}")
+        wait_for_rollouts(cluster, changed, wait_seconds)
 
 
-def _workloads_among(cluster: Cluster, owners: list[str], namespace: str) -> list[ResourceRef]:
-    """Return the owners, given as KIND/NAME, that have rollouts."""
-    kinds, named = [each.lower() for each in KINDS], (each.partition("/") for each in owners)
+def wait_for_rollouts(cluster: Cluster, items: list[ResourceRef], wait_seconds: float) -> None:
+    for item in items:
+        wait_rolled_out(cluster, item, item.namespace, wait_seconds)
+        if item.resource.kind == "Deployment":
+            wait_for_followers(cluster, item, wait_seconds)
+
+
+def workloads_among(cluster: Cluster, names: list[str], namespace: str) -> list[ResourceRef]:
+    """Return the objects, given as KIND/NAME, that have rollouts."""
+    kinds, named = [each.lower() for each in KINDS], (each.partition("/") for each in names)
     return [ResourceRef(cluster.find(kind), name, namespace) for kind, _, name in named if kind in kinds]
 
 
-def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
+def _roll_back(cluster: Cluster, item: ResourceRef, number: int, *, dry_run: bool) -> None:
     workload = cluster.get(item)
-    revision_picker.print_template_diff(workload, rollback_target(cluster, item, workload, number))
-
-
-def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
-    workload = cluster.get(item)
+    if dry_run:
+        revision_picker.print_template_diff(workload, rollback_target(cluster, item, workload, number))
+        return
+    if item.resource.kind == "Deployment":
+        check_no_release(cluster, item)
     if workload["spec"].get("paused"):
         raise BadRequest(
             f"{item.text} is paused; resume it first: "

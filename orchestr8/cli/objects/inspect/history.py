@@ -15,6 +15,7 @@ from orchestr8.cli.objects.inspect.history_requests import (
     request_history,
     warn_if_incomplete,
 )
+from orchestr8.cli.objects.operations.rewind import RewindRequest, rewind, target_of
 from orchestr8.cli.objects.workloads.applications import hint_at_namespaces
 from orchestr8.cli.options.arguments import F, yes_option
 from orchestr8.cli.options.cluster import with_cluster
@@ -187,6 +188,11 @@ def revert(
     item = one_object(cluster, what)
     choice: Document = {"to": to_revision, "before": before}
     plan = request_history(cluster, "history/revert", item, **choice)
+    if deleted_at := plan.get("rewindTo"):  # a deleted application returns as a whole, with its present data
+        rewind(
+            cluster, RewindRequest(cluster.namespace, target_of(item), deleted_at, data=False), dry_run=dry_run, yes=yes
+        )
+        return
     for step in plan["steps"]:
         _print_difference(step)
     for note in plan["notes"]:

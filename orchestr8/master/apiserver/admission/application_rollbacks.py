@@ -10,7 +10,6 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.operation import REWIND
 from orchestr8.api.well_known import BROKEN_BY_MIGRATION
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.names import PROJECT_LABEL
@@ -24,12 +23,7 @@ from orchestr8.applications.rollback import (
 )
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import (
-    ACTING_OPERATION,
-    ACTING_RELEASE,
-    check_no_release,
-    unfinished_requests,
-)
+from orchestr8.master.access.operation_requests import ACTING_OPERATION, ACTING_RELEASE, check_no_release
 from orchestr8.master.apiserver.admission.context import Admitted
 from orchestr8.master.controllers.workloads.revisions import current_replica_set, revision_number
 from orchestr8.store.view import View
@@ -40,12 +34,9 @@ def with_deploy_options(old: Any, new: Any, identity: Identity, view: View) -> A
     if ACTING_RELEASE in identity.extra or not _is_application_rollback(old, new, view):
         return Admitted(new)
     restored, before = codec.to_builtins(new), codec.to_builtins(old)
-    operations = identity.extra.get(ACTING_OPERATION, ())
-    if not operations:  # later checks would no longer recognize the revision
+    if ACTING_OPERATION not in identity.extra:  # later checks would no longer recognize the revision
         check_no_release(view, old.metadata.namespace, old.metadata.name)
-    requests = unfinished_requests(view, old.metadata.namespace)
-    if not any(each.name in operations and each.spec.type == REWIND for each in requests):  # it rewinds the claims too
-        keep_data(restored, before)
+    keep_data(restored, before)
     spec = codec.from_builtins("Deployment", restored).spec
     warnings = describe_kept_claims(codec.to_builtins(new), restored)
     if PROJECT_LABEL not in old.metadata.labels:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Sequence
 
-import msgspec
-
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, Object, controller_of, with_metadata
@@ -16,7 +14,7 @@ from orchestr8.api.pods.volume_claims import is_mount_pod, uses_claim
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.errors import Conflict
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK, RollbackRecord
+from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK
 from orchestr8.store.command import Delete, Put
 from orchestr8.store.view import View
 
@@ -52,17 +50,11 @@ def hold_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: d
     return put_step(locked)
 
 
-def pin_step(
-    view: View, volumes: Sequence[PersistentVolume], mark: str, record: RollbackRecord | None = None
-) -> TransactionStep:
+def pin_step(view: View, volumes: Sequence[PersistentVolume], mark: str) -> TransactionStep:
     """Return the step that keeps the locks from expiring, so that no pod starts before the outcome is recorded."""
     check_held(view, volumes, mark)
-    return put_step([pinned(current_volume(view, each), mark, record) for each in volumes])
-
-
-def pinned(volume: PersistentVolume, mark: str, record: RollbackRecord | None) -> PersistentVolume:
-    added = {BUSY: f"{NEVER_EXPIRES} {mark}"} | ({ROLLBACK: msgspec.json.encode(record).decode()} if record else {})
-    return with_metadata(volume, annotations=without_lock(volume).metadata.annotations | added)
+    current, lock = (current_volume(view, each) for each in volumes), {BUSY: f"{NEVER_EXPIRES} {mark}"}
+    return put_step([with_metadata(each, annotations=each.metadata.annotations | lock) for each in current])
 
 
 def is_pinned(volume: PersistentVolume) -> bool:

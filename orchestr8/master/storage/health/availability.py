@@ -80,7 +80,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
             reason=ROLLBACK_UNFINISHED if is_overdue else LOCKED,
             cause=f"its volume is locked until the rollback of {rollback.workload} finishes",
             hurts=claimed.subject,
-            remedy=f"{rollback.command(claimed.namespace)}  # finishes the rollback if it was interrupted",
+            remedy=f"{rollback.command(claimed.namespace)}  # finishes the rollback",
             since=rollback.started_at,
         )
         return UnavailableData(problem.as_outage() if is_overdue else problem)

@@ -1,4 +1,4 @@
-"""Read the backups, snapshots and WAL archives of claims."""
+"""Read the backups and WAL archives of claims."""
 
 from __future__ import annotations
 
@@ -30,14 +30,13 @@ from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.storage.access.streams import call_node, call_restic, receive_response
+from orchestr8.master.storage.access.streams import call_restic, receive_response
 from orchestr8.master.storage.backups.catalog import list_backups, read_on_master
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
 from orchestr8.master.storage.transfer import sources
 from orchestr8.master.volume_rules.backup_target import read_target, target_repository
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.master.volume_rules.volume_backups import claim_of
-from orchestr8.rpc.methods.volumes import SNAPSHOT_LIST, SnapshotQuery
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future
 
@@ -96,7 +95,7 @@ async def read_history(
         backups = await list_backups(view, deps.sessions, namespace, claim, volume) if read_target(view) else []
         if requester is None or not is_admin(requester, view):
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
-        archives[claim] = await read_archive(deps, namespace, claim, [*backups, *await _snapshots(deps, volume)])
+        archives[claim] = await read_archive(deps, namespace, claim, backups)
 
     try:
         async with trio.open_nursery() as nursery:
@@ -135,14 +134,3 @@ async def _uploads(deps: FeatureDeps, node: str, repository: Repository) -> list
             if len(uploads) > _UPLOADS_MAX:
                 raise BadRequest(f"the repository {repository.path} has more than {_UPLOADS_MAX} snapshots")
     return uploads
-
-
-async def _snapshots(deps: FeatureDeps, volume: PersistentVolume | None) -> list[BackupRecord]:
-    if volume is not None and layout_of(volume).fs_type == BTRFS and (node := wal_node(deps.store.view(), volume)):
-        with suppress(BadRequest):  # the node has no data for the volume
-            listed = await call_node(deps.sessions, node, SNAPSHOT_LIST, SnapshotQuery(volume=volume.metadata.name))
-            return [
-                BackupRecord(id=each.id, at=each.created_at, volume_uid=volume.metadata.uid, snapshot_of=each.volume)
-                for each in listed.snapshots
-            ]
-    return []

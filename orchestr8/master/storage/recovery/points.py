@@ -9,9 +9,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.applications.databases.objects import postgres_version_of
 from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, WalReplay, WalUpload, segment_of
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.errors import Conflict
 
 KEEP_WAL_FOR = dt.timedelta(days=7)
 _KEEP_REPLACED_FOR = dt.timedelta(hours=1)  # a running restore may have chosen it
@@ -24,13 +23,6 @@ class RecoveryPoint(msgspec.Struct, frozen=True, rename="camel"):
     backup: BackupRecord
     at: dt.datetime
     is_exact: bool = False
-
-    def describe(self) -> str:
-        if self.backup.replay is not None:
-            return f"the archived WAL is replayed on backup {self.backup.id}"
-        kind = "snapshot" if self.backup.snapshot_of else "backup"
-        cause = "no WAL is archived for that time, so " if postgres_version_of(self.claim) else ""
-        return f"{cause}the nearest earlier {kind} is used"
 
 
 class ClaimArchive:
@@ -111,7 +103,7 @@ class DataHistory:
                 self._spans.append(span._replace(start=start))
 
     def points(self) -> list[RecoveryPoint]:
-        """Return the backups and snapshots, oldest first."""
+        """Return the backups, oldest first."""
         points = (RecoveryPoint(each.claim, backup, backup.at) for each in self.archives for backup in each.backups)
         return sorted(points, key=lambda each: each.at)
 
@@ -122,33 +114,38 @@ class DataHistory:
             merged.append((merged.pop()[0] if merged and merged[-1][1] + 1 == span.start else span.start, span.end))
         return [(_time(start), _time(end)) for start, end in merged]
 
-    def choose(self, at: dt.datetime) -> RecoveryPoint:
-        """Return the data as of a second, or without an archive the nearest earlier data.
+    def replay_until(self, at: dt.datetime) -> RecoveryPoint | None:
+        """Return the data as of a second, or None if the database was not archiving then.
 
-        Raises Conflict for a time in a gap, and NotFound if there is nothing so early. Both use the zone of ``at``.
+        Raises Conflict, in the zone of ``at``, for a time in a gap of the archive.
         """
-
-        def show(time: dt.datetime) -> str:
-            return f"'{time.astimezone(at.tzinfo).isoformat(' ', 'seconds')}'"
-
         second, at = int(at.timestamp()), at.replace(microsecond=0)
         for span in (each for each in self._spans if each.start <= second <= each.end):
             *_, base = (each for each in span.archive.bases_for(span.upload, span.run) if each.at < at)
             return RecoveryPoint(span.archive.claim, span.archive.with_replay(base, span.upload, at), at, is_exact=True)
         # A backup's time is rounded down, so it stands for the next second.
-        points = {int(each.at.timestamp()) + 1: each for each in self.points()}
-        possible = {*points, *(edge for each in self._spans for edge in (each.start, each.end))}
-        before = max((each for each in possible if each <= second), default=None)
+        backups = {int(each.at.timestamp()) + 1: each.backup for each in self.points() if each.at < at}
+        if not (self._spans and self._spans[0].start < second and backups) or second in backups:
+            return None
+        if backups[max(backups)].base is None:
+            return None
+        possible = {*backups, *(edge for each in self._spans for edge in (each.start, each.end))}
+        before = max(each for each in possible if each <= second)
         after = min((each for each in possible if each > second), default=None)
-        if before is None:
-            earliest = f"the earliest possible time is {show(_time(after))}" if after else "there are no backups"
-            raise NotFound(f"nothing can be restored as of {show(at)}: {earliest}")
-        backups = [each.backup for each in points.values() if each.at < at and not each.backup.snapshot_of]
-        was_archiving = self._spans and self._spans[0].start < second and backups and backups[-1].base is not None
-        if before in points and (before == second or not was_archiving):
-            return points[before]
-        nearest = " or ".join(f"--at {show(_time(each))}" for each in (before, after) if each)
-        raise Conflict(f"{show(at)} is in a gap of the database's archive. Use the nearest possible time: {nearest}")
+        nearest = " or ".join(f"--at {show_time(_time(each), at)}" for each in (before, after) if each)
+        raise Conflict(
+            f"{show_time(at, at)} is in a gap of the database's archive. Use the nearest possible time: {nearest}"
+        )
+
+    def claim_at(self, at: dt.datetime) -> str:
+        """Return the claim, and so the major version, that the database had at a time. The present one is first."""
+        exact, earlier = self.replay_until(at), [each for each in self.points() if each.at < at]
+        return exact.claim if exact else earlier[-1].claim if earlier else self.archives[0].claim
+
+
+def show_time(time: dt.datetime, like: dt.datetime) -> str:
+    """Quote a time as the option --at takes it, in the zone in which the user has given another one."""
+    return f"'{time.astimezone(like.tzinfo).isoformat(' ', 'seconds')}'"
 
 
 def count_needed_backups(backups: Sequence[BackupRecord], now: dt.datetime) -> int:

@@ -10,7 +10,7 @@ A stored operation commits just before the switch, and records its result in tha
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, reduce
 from http import HTTPStatus
 from operator import add
@@ -20,6 +20,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, node_versions, require_upgraded
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.nas import NfsExport
@@ -39,6 +40,7 @@ from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exports
 from orchestr8.master.storage.access.streams import call_node, read_usage, receive_after_progress, receive_response
 from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.recovery.choice import EarlierClaimData
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.placement import Destination, Replacement
 from orchestr8.master.storage.transfer.sizing import sized_for_move
@@ -137,11 +139,17 @@ class VolumeDataManager:
             "nodes": listing.node_disk_rows(view, used),
         }
 
-    @asynccontextmanager
-    async def read(self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[ReadChunk]:
+    def read(
+        self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]
+    ) -> AbstractAsyncContextManager[ReadChunk]:
         """Stream a claim's current data as an archive, even while pods use it."""
         request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
-        node = bound.node.metadata.name
+        return self._read(bound.node.metadata.name, request, on_notes)
+
+    @asynccontextmanager
+    async def _read(
+        self, node: str, request: ReadRequest, on_notes: Callable[[ArchiveNotes], None]
+    ) -> AsyncIterator[ReadChunk]:
         async with volume_rpc.VOLUME_READ.open_on(self._sessions, node, request) as stream:
 
             async def read_chunk() -> bytes | None:
@@ -221,6 +229,20 @@ class VolumeDataManager:
                 return (await receive_after_progress(stream, node)).left_out or FileNotes()
 
         return await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
+
+    async def restore_copy(
+        self, volume: PersistentVolume, to: Destination, source: EarlierClaimData, progress: Progress
+    ) -> FileNotes:
+        """Replace the data with a copy of a snapshot or trash entry, which may be on another node."""
+        require_upgraded(Feature.EARLIER_COPIES, node_versions([self._store.view().get(Node, "", source.node)]))
+        version = source.snapshot or (source.entry.id if source.entry else "")
+        request = ReadRequest(name=source.volume, layout=VolumeLayout(), version=version, with_notes=True)
+
+        async def fill(free_volume: _FreeVolume) -> FileNotes:
+            async with self._read(source.node, request, lambda _: None) as read_chunk:
+                return (await self._write(volume, to, read_chunk, progress, free_volume)).left_out
+
+        return await self._replace(volume, to, "restore", fill, progress, stop_pods=True)
 
     async def restore_trash(self, volume: PersistentVolume, to: Destination, entry: str, progress: Progress) -> None:
         """Replace the data with an entry in the trash of the destination node."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import datetime as dt
+
 import msgspec
 import trio
 
@@ -18,7 +20,7 @@ from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.nas import volume_export
-from orchestr8.api.storage.trash_entry import TrashOrigin, regains_replication
+from orchestr8.api.storage.trash_entry import TRASH_PREFIX, TrashOrigin, regains_replication
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
@@ -39,8 +41,10 @@ from orchestr8.master.storage.backups.catalog import list_backups, read_reposito
 from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
+from orchestr8.master.storage.recovery.choice import DataMoment, EarlierClaimData, describe_choice
 from orchestr8.master.storage.recovery.history import read_archive, read_history, related_claims, wal_node
-from orchestr8.master.storage.recovery.points import RecoveryPoint
+from orchestr8.master.storage.recovery.points import RecoveryPoint, show_time
+from orchestr8.master.storage.recovery.versions import read_versions
 from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.csi_restore import refill_csi_volume
 from orchestr8.master.storage.transfer.manager import (
@@ -59,7 +63,6 @@ from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
 from orchestr8.store.view import View
 
-_TRASH_PREFIX = "trash-"
 _BIND_SECONDS, _POLL_SECONDS = 15.0, 0.1
 
 
@@ -70,10 +73,11 @@ class RestoreParams(RestoreParameters, frozen=True):
 
 
 class _Source(msgspec.Struct, frozen=True):
-    """The resolved request. Without a ``backup``, the plan's source is a trash entry."""
+    """The resolved request: a ``backup``, data on a node to ``copy``, or else the trash entry that the plan names."""
 
     plan: RestorePlan
     backup: BackupRecord | None = None
+    copy: EarlierClaimData | None = None
 
 
 async def perform_restore(run: OperationRun) -> None:
@@ -130,28 +134,22 @@ class ClaimRestore:
         journal, check_restart = ReplacementJournal(run, result, source), restart_check(run.deps, self._requester)
         manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal, check_restart)
         volume = await self.provisioned(to)
+        if source.copy is not None:
+            await manager.restore_copy(volume, to, source.copy, run.progress)
+            return
         if source.backup is None:
             await manager.restore_trash(volume, to, source.plan.source, run.progress)
             return
         try:
-            await manager.restore_backup(volume, to, self._readable(params, source.backup), run.progress)
+            await manager.restore_backup(volume, to, (self._repository(params), source.backup), run.progress)
         except BadRequest:
             await doubt_backups(deps, *self._origin(params))
             raise
 
-    async def fill(self, params: RestoreParameters, progress: Progress) -> None:
-        """Restore a backup as one step of another operation, while no pod uses the claim."""
-        deps = self._deps
-        source, to = await self._resolve(params, progress, is_preview=False)
-        if source.backup is None:
-            raise BadRequest("the source must be a backup")
-        manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-        await manager.restore_backup(await self.provisioned(to), to, self._readable(params, source.backup), progress)
-
     async def _resolve(
         self, params: RestoreParameters, progress: Progress, *, is_preview: bool
     ) -> tuple[_Source, Destination]:
-        if params.source.startswith(_TRASH_PREFIX):
+        if params.source.startswith(TRASH_PREFIX):
             return await self._resolve_trash_entry(params, is_preview=is_preview)
         volume = self._volume()
         if params.at is None:
@@ -161,18 +159,20 @@ class ClaimRestore:
             self._require_admin("choose the node of a restore")
         progress.step("reading the list of backups")
         # The destination of a preview receives nothing, so it must not receive the password.
-        point, note = await self._choose(params, None if is_preview else to)
-        to = sized_for_backup(self._deps.store.view(), volume, to, point.backup)
-        return self._with_backup(self._plan(volume, to), point, note, params), to
+        data, note = await self.choose(params, None if is_preview else to)
+        if data.record is None:
+            plan = msgspec.structs.replace(self._plan(volume, to), source=data.snapshot, at=data.at, note=note)
+            return _Source(plan, copy=data), to
+        to = sized_for_backup(self._deps.store.view(), volume, to, data.record)
+        return self._with_backup(self._plan(volume, to), data, note, params), to
 
-    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> tuple[RecoveryPoint, str]:
+    async def choose(self, params: RestoreParameters, reader: Destination | None) -> tuple[EarlierClaimData, str]:
+        """Return the data, and a note for the user. ``reader`` is the node that lists the backups."""
         deps, view, (namespace, name) = self._deps, self._deps.store.view(), self._origin(params)
         volume = sources.present_volume(view, namespace, name)
         if params.at is not None:
-            point = (await read_history(deps, self._requester, namespace, related_claims(name))).choose(params.at)
-            if point.claim != name:
-                raise Conflict(f"the database used the claim {point.claim} then: use `orchestr8 database restore NAME`")
-            return point, point.describe()
+            data = await self._choose_at(namespace, name, params.at)
+            return data, describe_choice(data)
         if reader is None:
             backups = await list_backups(view, deps.sessions, namespace, name, volume)
         else:
@@ -189,8 +189,21 @@ class ClaimRestore:
         # After the loss of a host the user wants every write. On a living one, the WAL would repeat the mistake.
         if backup == backups[-1] and volume is not None and storage.node_of(volume) and not wal_node(view, volume):
             point = (await read_archive(deps, namespace, name, backups)).newest_point(backup)
-            return point, point.describe() if point.backup.replay else note
-        return RecoveryPoint(name, backup, backup.at), note
+            data = EarlierClaimData.of_backup(point)
+            return data, describe_choice(data) if point.backup.replay else note
+        return EarlierClaimData.of_backup(RecoveryPoint(name, backup, backup.at)), note
+
+    async def _choose_at(self, namespace: str, name: str, at: dt.datetime) -> EarlierClaimData:
+        deps, moment = self._deps, DataMoment(at)
+        versions = (await read_versions(deps, namespace, [name]))[name]
+        if versions.needs_target(moment):
+            history = await read_history(deps, self._requester, namespace, related_claims(name))
+            if (then := history.claim_at(at)) != name:
+                raise Conflict(f"the database used the claim {then} then: use `orchestr8 database restore NAME`")
+            versions = versions._replace(target=history)
+        if (data := versions.choose(moment)) is None or data.at > at:
+            raise NotFound(f"nothing can be restored as of {show_time(at, at)}: {versions.describe_earliest(at)}")
+        return data
 
     def _origin(self, params: RestoreParameters) -> tuple[str, str]:
         """Return the namespace and name of the claim whose backups are read."""
@@ -206,7 +219,7 @@ class ClaimRestore:
         self._check_version(name)
         if params.at is not None and params.source != LATEST:
             raise BadRequest(f'source: must be "{LATEST}" in a restore to a point in time')
-        if params.source_claim and params.source.startswith(_TRASH_PREFIX):
+        if params.source_claim and params.source.startswith(TRASH_PREFIX):
             raise BadRequest("the ID of a trash entry is enough: omit the claim from --from")
         if namespace != self._namespace:
             may_mount = Attributes("create", "", "pods", namespace=namespace)
@@ -215,9 +228,6 @@ class ClaimRestore:
 
     def _repository(self, params: RestoreParameters) -> Repository:
         return target_repository(self._deps.store.view(), volume_repository(*self._origin(params)))
-
-    def _readable(self, params: RestoreParameters, backup: BackupRecord) -> tuple[Repository, BackupRecord]:
-        return Repository(address="", path="", password="") if backup.snapshot_of else self._repository(params), backup
 
     def _check_version(self, origin: str) -> None:
         claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
@@ -272,7 +282,7 @@ class ClaimRestore:
 
     def _csi_claim(self, params: RestoreParameters) -> PersistentVolumeClaim | None:
         """Return the claim if a backup is restored to it, and it has a CSI volume or is waiting for one."""
-        if params.source.startswith(_TRASH_PREFIX):
+        if params.source.startswith(TRASH_PREFIX):
             return None
         view = self._deps.store.view()
         claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
@@ -289,10 +299,10 @@ class ClaimRestore:
             lock_steps.check_unused(view, (present,))
         kept_in = f"the directory {REPLACED_PREFIX}TIME in the volume"
         plan = RestorePlan(node="", previous_node="", pods=[], keeps_files_in=kept_in)
-        point, note = await self._choose(params, None)
-        if point.backup.replay or point.backup.snapshot_of:
+        data, note = await self.choose(params, None)
+        if data.record is None or data.record.replay:
             raise BadRequest("a CSI volume can be restored only from a plain backup: name an earlier one by its ID")
-        return self._with_backup(plan, point, note, params)
+        return self._with_backup(plan, data, note, params)
 
     async def _into_csi_volume(
         self, run: OperationRun, claim: PersistentVolumeClaim, params: RestoreParameters
@@ -311,15 +321,16 @@ class ClaimRestore:
         assert source.backup is not None
         await refill_csi_volume(run, claim, self._repository(params), source.backup, source.plan)
 
-    def _with_backup(self, plan: RestorePlan, point: RecoveryPoint, note: str, params: RestoreParameters) -> _Source:
+    def _with_backup(self, plan: RestorePlan, data: EarlierClaimData, note: str, params: RestoreParameters) -> _Source:
         view = self._deps.store.view()
         namespace, name = self._origin(params)
-        backup = point.backup
+        backup = data.record
+        assert backup is not None
         claim, volume = view.get(PersistentVolumeClaim, namespace, name), sources.present_volume(view, namespace, name)
         plan = msgspec.structs.replace(
             plan,
             source=backup.id,
-            at=point.at,
+            at=data.at,
             size_bytes=backup.size_bytes,
             note=note,
             changed=backup.changed,

@@ -42,7 +42,6 @@ from orchestr8.rpc.service import RpcService
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
-from orchestr8.worker.agent.host.volumes.disks.operations import copy_files
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
@@ -156,9 +155,7 @@ class VolumeBackupService:
         async with self._replacer.replacing(request, confirm) as directory:
 
             async def work(on_progress: OnProgress) -> FileNotes:
-                if (backup := request.backup).snapshot_of:
-                    async with self._volumes.disks.frozen(backup.snapshot_of, backup.id) as snapshot:
-                        return await copy_files(Path(snapshot.path), Path(directory))
+                backup = request.backup
                 async with self._turn(self._restores, request.repository) as restic:
                     notes = await restic.restore(backup.id, Path(directory), on_progress=on_progress)
                     await self._wal.add_to_base(request.repository, backup, Path(directory))

@@ -142,7 +142,7 @@ class VolumeTransferService:
         with reporting_failures():
             async with (
                 self._volumes.opened(request.layout.export) as volumes,
-                volumes.read(request.name, notes.append) as chunks,
+                volumes.read(request.name, notes.append, request.version) as chunks,
             ):
                 async for chunk in chunks:
                     await stream.send(chunk)

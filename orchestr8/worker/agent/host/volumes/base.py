@@ -202,7 +202,7 @@ class DiskHost(Protocol):
         ...
 
     def frozen(self, volume: str, snapshot_id: str = "") -> AbstractAsyncContextManager[FrozenFiles]:
-        """Provide a snapshot's files for reading, or else the volume's current ones."""
+        """Provide the files of a snapshot or trash entry for reading, or else the volume's current ones."""
         ...
 
 
@@ -338,9 +338,9 @@ class VolumeHost(Protocol):
         ...
 
     def read(
-        self, name: str, on_notes: Callable[[ArchiveNotes], None]
+        self, name: str, on_notes: Callable[[ArchiveNotes], None], version: str = ""
     ) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """Stream the volume's files as an archive. Raises VolumeFailed, possibly during iteration."""
+        """Archive the files of a volume, snapshot or trash entry. Raises VolumeFailed, possibly during iteration."""
         ...
 
     def write(self, name: str, layout: VolumeLayout) -> AbstractAsyncContextManager[ArchiveReceiver]:

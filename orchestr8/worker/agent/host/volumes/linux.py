@@ -335,8 +335,11 @@ class LinuxVolumes:
         self._nfs.forget_pod(pod_uid)
 
     @asynccontextmanager
-    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with self.frozen(name) as files, archive.read(files, on_notes) as chunks:
+    async def read(
+        self, name: str, on_notes: Callable[[ArchiveNotes], None], version: str = ""
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
+        frozen = self.disks.frozen(name, version) if version else self.frozen(name)
+        async with frozen as files, archive.read(files, on_notes) as chunks:
             yield chunks
 
     @asynccontextmanager

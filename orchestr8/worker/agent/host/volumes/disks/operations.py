@@ -16,6 +16,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS
+from orchestr8.api.storage.trash_entry import TRASH_PREFIX
 from orchestr8.backup.restic.consistency import Guard, at_one_instant
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.util.async_programs import open_confined_view, run_program
@@ -129,7 +130,7 @@ class LinuxDisks:
 
     @asynccontextmanager
     async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
-        """Yield a snapshot's files, or else the volume's: those of this instant on btrfs, otherwise the live ones."""
+        """Yield the files of a snapshot or trash entry, or else the volume's: on btrfs, those of this instant."""
         files, release = await self._in_thread(self._freeze, volume, snapshot_id)
         try:
             yield files
@@ -139,7 +140,15 @@ class LinuxDisks:
 
     def _freeze(self, volume: str, snapshot_id: str) -> tuple[FrozenFiles, Callable[[], None]]:
         with self._directories.lock(volume):
-            if snapshot_id:
+            generation: Path | None
+            if snapshot_id.startswith(TRASH_PREFIX):
+                generation, snapshot_id = self._directories.trash.generation(snapshot_id), ""
+                if not is_disk(generation):
+                    return FrozenFiles(path=str(generation)), lambda: None
+                if (disk := VolumeDisk(generation)).fs_type != BTRFS:
+                    disk.mount()
+                    return FrozenFiles(path=str(disk.files)), functools.partial(unmount_below, generation)
+            elif snapshot_id:
                 generation = self._generation_with(volume_rpc.SnapshotReference(volume=volume, id=snapshot_id))
                 if generation is None:
                     raise VolumeFailed(f"snapshot {snapshot_id!r} of persistentvolume {volume!r} is not on this node")

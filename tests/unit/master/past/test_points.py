@@ -10,8 +10,8 @@ import pytest
 from orchestr8.api.encoding import codec
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.past.points import RestorePoints
 from orchestr8.master.storage.restore_points import notes
-from orchestr8.master.storage.rollback.points import RestorePoints
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from tests.support.history.cluster import deployment
 from tests.support.seeds import seeds
@@ -132,7 +132,7 @@ def test_default_survives_a_failed_snapshot_and_a_failed_rollback():
 def test_repeated_rollback_of_the_current_revision_does_not_undo_itself():
     model = after(2, 1)
     model.restore(model.points().of_revision(3))
-    with pytest.raises(Conflict, match="was a rollback with data, to p1"):
+    with pytest.raises(Conflict, match="was a rollback with data"):
         model.points().of_revision(3)
 
 

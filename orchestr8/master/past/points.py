@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.applications.boundary import Scope
+from orchestr8.applications.version_names import revision_version, version_name, workload_version
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.storage.restore_points import notes
 from orchestr8.master.storage.restore_points.notes import Workload
@@ -45,8 +47,9 @@ class RestorePoints:
         revisions: Mapping[int, Revision],
         snapshots: Iterable[SnapshotInfo],
         others: Iterable[Workload] = (),
+        scope: Scope | None = None,
     ) -> None:
-        self._workload = workload
+        self.workload, self.revisions, self._scope = workload, revisions, scope
         self._name = notes.name_of(workload)
         self._current = notes.fingerprint(workload)
         self._all_current = {self._current, *map(notes.fingerprint, others)}
@@ -58,11 +61,23 @@ class RestorePoints:
 
     @property
     def list_command(self) -> str:
-        return f"orchestr8 rollout history {self._name} -n {self._workload.metadata.namespace}"
+        return f"orchestr8 rollout history {self._name} -n {self.workload.metadata.namespace}"
+
+    def find(self, point_id: str) -> RestorePoint | None:
+        return next((each for each in self.points if each.id == point_id), None)
+
+    def revision_at(self, point_id: str) -> Revision | None:
+        """Return None if the workload did not exist yet. Raises NotFound if its revision has been removed."""
+        if (point := self.find(point_id)) is not None and point.revision is None:
+            raise NotFound(
+                f"the revision of {point.id} has been removed (spec.revisionHistoryLimit): first set the images of "
+                f"{self._name} to {', '.join(point.images) or 'those of that time'}, and then run the command again "
+                f"with --to-point {point.id}"
+            )
+        return point.revision if point else None
 
     def by_id(self, point_id: str) -> RestorePoint:
-        point = next((each for each in self.points if each.id == point_id), None)
-        if point is None:
+        if (point := self.find(point_id)) is None:
             raise NotFound(f'{self._name} has no restore point "{point_id[:80]}": see `{self.list_command}`')
         return point
 
@@ -80,9 +95,8 @@ class RestorePoints:
         point = default if default and default.fingerprint == wanted else self._last_with(self.points, wanted)
         if point is None:
             raise NotFound(
-                f"there is no snapshot from the time when {self._name} ran revision {number}: none was taken, it "
-                "was deleted to make room, or a restore or move has put it in the trash with the volume's earlier "
-                f"data. Choose another from `{self.list_command}`, {_OTHER_CHOICES}"
+                f"there is no snapshot from the time when {self._name} ran revision {number}: none was taken, or "
+                f"it was deleted to make room. Choose another from `{self.list_command}`, {_OTHER_CHOICES}"
             )
         return point
 
@@ -103,7 +117,7 @@ class RestorePoints:
         choose = f"with --to-point from `{self.list_command}`"
         if restored:
             raise Conflict(
-                f"the last change of {self._name} was a rollback with data, to {restored}, so nothing was changed. To "
+                f"the last change of {self._name} was a rollback with data, so nothing was changed. To "
                 f"undo or repeat it, or to go further back, choose a restore point {choose}"
             )
         if lineage and lineage[-1].fingerprint == self._current and self._migrating_image(lineage[-1].snapshot):
@@ -122,7 +136,7 @@ class RestorePoints:
                 f"taken, or it was deleted to make room. Nothing was changed: {other}{_OTHER_CHOICES}"
             )
         revision = self._newest_revision(bad)
-        images = notes.images_of(self._workload.spec.template.spec) if revision is None else revision.images
+        images = notes.images_of(self.workload.spec.template.spec) if revision is None else revision.images
         return self._before_first_command(lineage, point, set(images))
 
     def _before_first_command(
@@ -148,7 +162,7 @@ class RestorePoints:
             lineage_at[snapshot.id] = lineage
             if (target := snapshot.note.get("restores")) and self._took_effect(index, target):
                 lineage = lineage_at.get(target, [])
-                restored = target if snapshot.note["workload"] == self._name else ""
+                restored = target if self._is_of_own_scope(snapshot) else ""
                 images_since = {points[target].fingerprint} if target in points else set()
         return lineage, restored if images_since <= {self._current} else ""
 
@@ -186,23 +200,24 @@ class RestorePoints:
         return sorted(fingerprints, key=first_use)
 
     def _last_with(self, points: Sequence[RestorePoint], fingerprint: str) -> RestorePoint | None:
-        snapshot = notes.choose_snapshot([each.snapshot for each in points], self._workload, fingerprint)
+        snapshot = notes.choose_snapshot([each.snapshot for each in points], self.workload, fingerprint)
         return self.by_id(snapshot.id) if snapshot is not None else None
 
     def _point(self, snapshot: SnapshotInfo, fingerprint: str, following: str) -> RestorePoint:
         is_own = snapshot.note["workload"] == self._name
-        noted, revision = self._revisions.get(self._noted_revision(snapshot), ("", None))
+        number = self._noted_revision(snapshot)
+        noted, revision = next((each for each in self._revisions.values() if number in each[1].numbers), ("", None))
         if noted != fingerprint:
             revision = self._newest_revision(fingerprint)
         images = revision.images if revision else snapshot.note.get("running", "").split() if is_own else []
         if "restores" in snapshot.note:
-            change = "a rollback with data" + ("" if is_own else f" of {snapshot.note['workload']}")
+            change = "a rollback with data" + (
+                "" if self._is_of_own_scope(snapshot) else f" of {snapshot.note['workload']}"
+            )
         elif following != fingerprint:
-            successor = self._newest_revision(following)
-            cause = f" ({successor.change_cause})" if successor is not None and successor.change_cause else ""
-            change = f"the change to {self._describe_images(following)}{cause}"
+            change = f"the change to {self._describe_images(following)}"
         elif image := self._migrating_image(snapshot):
-            change = f"the release command of {image}"
+            change = f"the release command of {version_name('', [image])}"
         else:
             change = f"a change of {snapshot.note['workload']}"
         return RestorePoint(snapshot, fingerprint, revision, images, change)
@@ -211,8 +226,12 @@ class RestorePoints:
         return snapshot.note.get(notes.MIGRATING_IMAGE, "") if snapshot.note["workload"] == self._name else ""
 
     def _noted_revision(self, snapshot: SnapshotInfo) -> int:
-        number = snapshot.note.get("revision", "")
-        return int(number) if snapshot.note["workload"] == self._name and number.isdecimal() else 0
+        numbers = dict(each.partition("=")[::2] for each in snapshot.note.get("revisions", "").split())
+        number = ({snapshot.note["workload"]: snapshot.note.get("revision", "")} | numbers).get(self._name, "")
+        return int(number) if number.isdecimal() else 0
+
+    def _is_of_own_scope(self, snapshot: SnapshotInfo) -> bool:
+        return snapshot.note["workload"] == self._name or notes.recorded_scope(snapshot) in {self._scope} - {None}
 
     def _newest_revision(self, fingerprint: str) -> Revision | None:
         numbers = [number for number, (found, _) in self._revisions.items() if found == fingerprint]
@@ -220,6 +239,6 @@ class RestorePoints:
 
     def _describe_images(self, fingerprint: str) -> str:
         if fingerprint == self._current:
-            return ", ".join(each.image or "" for each in self._workload.spec.template.spec.containers)
+            return workload_version(self.workload)
         revision = self._newest_revision(fingerprint)
-        return ", ".join(revision.images) if revision is not None else "another image"
+        return revision_version(revision) if revision is not None else "another image"

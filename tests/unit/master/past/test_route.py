@@ -8,23 +8,32 @@ import math
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 import trio
 
-from orchestr8 import limits
 from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectReference, with_metadata
-from orchestr8.api.operation import STORED_KIND
-from orchestr8.api.storage.volume import BUSY, DISK_PROVISIONER, PROVISIONED_BY, LocalVolumeSource, PersistentVolume
+from orchestr8.api.storage.volume import (
+    BUSY,
+    DIRECTORY_CREATED,
+    DISK_PROVISIONER,
+    PROVISIONED_BY,
+    LocalVolumeSource,
+    PersistentVolume,
+)
 from orchestr8.api.well_known import BEFORE_MIGRATION
 from orchestr8.api.workloads.jobs import Job, JobCondition, JobStatus
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.compose.objects import SPEC_DIGEST
 from orchestr8.errors import Unavailable
+from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.history.recorder import History
 from orchestr8.master.storage.restore_points.automatic import snapshot_before_update
-from orchestr8.store.command import Delete, Txn
+from orchestr8.util.clock import to_seconds
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.support.apiserver.read_access import ANN, RBAC
 from tests.support.history.cluster import MERGE, deployment
@@ -34,7 +43,9 @@ from tests.support.problems.operator import Operator
 from tests.support.volumes import objects
 
 APPS = "/apis/apps/v1/namespaces/default"
-ROLLBACK = "/orchestr8/v1/rollback/default"
+ROLLBACK = "/orchestr8/v1/rewind/default"
+CLAIMS = ["pvc/a", "pvc/b"]
+OPERATIONS = "/apis/ops.orchestr8.io/v1/namespaces/default/operations"
 
 
 class FakeNode:
@@ -48,8 +59,8 @@ class FakeNode:
 
     @asynccontextmanager
     async def open_stream(self, node, method, params):
-        if method == "snapshot.create_together":
-            raise Unavailable("this node takes one snapshot at a time")
+        if "volume" not in params:
+            raise Unavailable("this node knows only single volumes")
 
         async def receive():
             volume = params["volume"]
@@ -79,8 +90,10 @@ class FakeNode:
 @pytest.fixture
 async def node(live, nursery):
     """Run the Deployment db on the disk claims a and b. The claim plain has no snapshots."""
-    fake = FakeNode()
-    live.deps = dataclasses.replace(live.deps, sessions=fake, before_update=snapshot_before_update)
+    fake, commit, clock = FakeNode(), live.store._commit, live.deps.clock
+    live.store._commit = lambda txn: commit(msgspec.structs.replace(txn, unix_millis=clock.unix_millis()))
+    history = History(live.store, clock, None)
+    live.deps = dataclasses.replace(live.deps, sessions=fake, before_update=snapshot_before_update, history=history)
     live.handler = ApiHandler(live.deps)
     nursery.start_soon(lead, live.deps, math.inf)
     live.add_nodes("n1")
@@ -88,8 +101,12 @@ async def node(live, nursery):
         volume = objects.volume(name, on="n1")
         reference = ObjectReference(namespace="default", name=name, uid=f"claim-{name}")
         spec = change(volume.spec, host_path=None, local=LocalVolumeSource(path=f"/v/{name}"), claim_ref=reference)
-        annotations = {PROVISIONED_BY: DISK_PROVISIONER} if name in fake.data else {}
-        live.store.put(with_metadata(objects.claim(name, of="", volume=name), uid=f"claim-{name}"))
+        annotations = {PROVISIONED_BY: DISK_PROVISIONER, DIRECTORY_CREATED: "yes"} if name in fake.data else {}
+        live.store.put(
+            with_metadata(
+                objects.claim(name, of="", volume=name), uid=f"claim-{name}", creation_timestamp=to_seconds(clock.now())
+            )
+        )
         live.store.put(with_metadata(change(volume, spec=spec), uid=f"volume-{name}", annotations=annotations))
     database = deployment("db", "db:1", replicas=1)
     volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in fake.data]
@@ -115,10 +132,17 @@ async def migrate(live, node, kind="Deployment"):
     return workload
 
 
-async def roll_back(live, workload, revision=0, point=""):
-    plan = await live.request("GET", f"{ROLLBACK}/{workload}?revision={revision}&point={point}")
-    body = {"revision": revision, "token": plan["token"], **({"point": point} if point else {})}
-    answer = await live.call("POST", f"{ROLLBACK}/{workload}", body)
+def route(workload):
+    return f"{ROLLBACK}/{workload.replace('s/', '/')}"
+
+
+def plan_path(workload, to="previous", include=CLAIMS):
+    return f"{route(workload)}?to={to}&include={','.join(include)}"
+
+
+async def roll_back(live, workload, to="previous", include=CLAIMS):
+    plan = await live.request("GET", plan_path(workload, to, include))
+    answer = await live.call("POST", route(workload), {"to": to, "include": include, "token": plan["token"]})
     return json.loads(answer.body.splitlines()[-1])
 
 
@@ -135,17 +159,20 @@ def locked(live):
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
 async def test_rollback_restores_image_and_data_and_can_be_undone(live, node, autojump_clock, kind):
     workload = await migrate(live, node, kind)
-    plan = await live.request("GET", f"{ROLLBACK}/{workload}")
-    assert [each["name"] for each in plan["claims"]] == ["a", "b"]
-    assert list(plan["skipped"]) == ["plain"]
+    plan = await live.request("GET", plan_path(workload, include=()))
+    assert [(each["name"], each["users"]) for each in plan["shared"]] == [(each, ["deployment/db"]) for each in CLAIMS]
+    assert "no data would go back" in plan["refusal"] and "--include pvc/b" in plan["refusal"]
+    assert "no data would go back" in (await roll_back(live, workload, include=[]))["error"]["message"]
+    plan = await live.request("GET", plan_path(workload))
+    assert [(each["claim"], each["files"]["modified"]) for each in plan["data"]] == [("a", 1), ("b", 1)]
     assert set(plan["restarted"]) == {f"{kind.lower()}/app", "deployment/db"}
 
-    assert (await roll_back(live, workload))["result"].items() >= {"revision": 1, "undoRevision": 2}.items()
-    assert "app:2" not in images(live)  # at the moment when the database may start again
+    undo = (await roll_back(live, workload))["result"]["undoPoint"]
+    assert "app:2" not in images(live)
     await live.rest(30)
     assert (images(live), node.data, locked(live)) == ({"app:1", "db:1"}, {"a": "old", "b": "old"}, [])
 
-    assert "result" in await roll_back(live, workload, 2)
+    assert "result" in await roll_back(live, workload, undo)
     await live.rest(30)
     assert (images(live), node.data) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"})
 
@@ -155,22 +182,23 @@ async def test_data_from_before_the_bad_image_is_the_default_after_a_plain_rollb
     workload = await migrate(live, node, kind)
     await set_image(live, workload, "app:1")
     await live.rest(30)
-    path = f"/orchestr8/v1/restore-points/default/{workload}"
-    assert (await live.call("GET", path, **ANN)).status == 403
-    newer, older = (await live.request("GET", path))["points"]
-    assert (older["images"], older["change"], older["claims"]) == (["app:1"], "the change to app:2", ["a", "b"])
+    assert (await live.call("GET", route(workload), **ANN)).status == 403
+    newer, older = (
+        each["point"] for each in (await live.request("GET", route(workload)))["entries"] if "point" in each
+    )
+    assert (older["version"], older["change"]) == ("app:1", "the change to app:2")
     assert (older["isDefault"], newer["isDefault"]) == (True, False)
 
     undo = (await roll_back(live, workload))["result"]["undoPoint"]
     await live.rest(30)
     assert (images(live), node.data["a"]) == ({"app:1", "db:1"}, "old")
-    assert (await live.call("GET", f"{ROLLBACK}/{workload}")).status == 409
+    assert (await live.call("GET", plan_path(workload))).status == 409
     for point, image, data in (
         (undo, "app:1", "migrated"),
         (newer["id"], "app:2", "migrated"),
         (older["id"], "app:1", "old"),
     ):
-        await roll_back(live, workload, point=point)
+        await roll_back(live, workload, point)
         await live.rest(30)
         assert (images(live), node.data["a"]) == ({image, "db:1"}, data)
 
@@ -197,39 +225,37 @@ async def test_restore_point_is_from_before_the_migration(live, node, autojump_c
 
 
 async def test_compose_job_that_a_rollback_has_undone_counts_as_changed(live, node, autojump_clock):
-    def complete(name):
+    def complete(name, application="db"):
         spec = {"suspend": True, "template": {"spec": {"containers": [{"name": "a", "image": "a"}]}}}
         job = codec.from_builtins("Job", {"metadata": {"name": name, "namespace": "default"}, "spec": spec})
         done = JobStatus(
             completion_time=live.deps.clock.now(), conditions=(JobCondition(type="Complete", status="True"),)
         )
-        live.store.put(with_metadata(change(job, status=done), uid=name, annotations={SPEC_DIGEST: "digest"}))
+        live.store.put(
+            with_metadata(
+                change(job, status=done),
+                uid=name,
+                annotations={SPEC_DIGEST: "digest"},
+                labels={APPLICATION_LABEL: application},
+            )
+        )
 
     complete("seed")
     await live.rest(30)
-    workload = await migrate(live, node)
+    workload, labels = "deployments/db", {"metadata": {"labels": {APPLICATION_LABEL: "db"}}}
+    await live.call("PATCH", f"{APPS}/{workload}", labels, content_type=MERGE)
+    await set_image(live, workload, "db:2")
+    await live.rest(30)
     complete("migration")
-    await roll_back(live, workload)
+    complete("neighbour", "blog")
+    assert "result" in await roll_back(live, workload, include=[])
     jobs = live.store.view().list(Job, "default")
-    assert [each.metadata.name for each in jobs if each.metadata.annotations[SPEC_DIGEST] == "digest"] == ["seed"]
+    assert [each.metadata.name for each in jobs if each.metadata.annotations[SPEC_DIGEST] == "digest"] == [
+        "neighbour",
+        "seed",
+    ]
     entries = (await live.request("GET", f"{APPS}/{workload}"))["metadata"]["managedFields"]
     assert [each["manager"] for each in entries if '"f:image"' in json.dumps(each)] == ["orchestr8-rollback"]
-
-
-async def test_rollback_of_the_current_revision_keeps_its_point_when_it_is_retried(live, node, autojump_clock):
-    workload = await migrate(live, node)
-    await set_image(live, workload, "app:1")
-    await live.rest(30)
-    refusals = [Unavailable("no leader")]
-
-    def refuse_commit(txn):
-        has_undo_snapshot = len(node.snapshots["a"]) == 3
-        is_commit = has_undo_snapshot and any(each.key.kind == "PersistentVolume" for each in txn.writes)
-        return refusals.pop() if is_commit and refusals else None
-
-    live.store.refuse = refuse_commit
-    assert "result" in await roll_back(live, workload)
-    assert (refusals, len(node.snapshots["a"]), node.data["a"]) == ([], 4, "old")
 
 
 async def test_workloads_of_one_apply_share_the_snapshot_from_before_the_first_migration(live, node, autojump_clock):
@@ -238,7 +264,8 @@ async def test_workloads_of_one_apply_share_the_snapshot_from_before_the_first_m
     await set_image(live, "deployments/jobs", "jobs:2")
     await live.rest(30)
     assert len(node.snapshots["a"]) == 1
-    assert (await live.request("GET", f"{ROLLBACK}/deployments/jobs"))["newerImages"] == ["deployment/app"]
+    plan = await live.request("GET", plan_path("deployments/jobs"))
+    assert "pvc/a also goes back for deployment/db, whose version stays" in plan["warnings"]
     assert "result" in await roll_back(live, "deployments/jobs")
     assert node.data == {"a": "old", "b": "old"}
 
@@ -251,7 +278,8 @@ async def test_silent_node_delays_the_change_and_causes_a_warning_and_an_event(l
     assert "node n1 did not respond within 15 s" in answer.warnings[0]
     assert "SnapshotFailed" in {each.reason for each in live.store.view().list(Event)}
     await live.rest(30)
-    assert "b" in (await live.request("GET", f"{ROLLBACK}/deployments/app"))["skipped"]
+    refusal = await live.call("GET", plan_path("deployments/app"))
+    assert refusal.status == 409 and b"claim b has no snapshot or backup" in refusal.body
 
 
 @pytest.mark.parametrize("method", ["snapshot.create", "snapshot.roll_back"])
@@ -273,17 +301,19 @@ async def start_stuck_rollback(live, node, workload):
 async def test_rollback_stays_locked_until_it_can_undo_itself(live, node, autojump_clock):
     workload = await migrate(live, node)
     await start_stuck_rollback(live, node, workload)
-    assert locked(live) == ["a", "b"]
-    assert "db:1" not in images(live)
-    assert (await live.call("GET", f"{ROLLBACK}/deployments/db")).status == 409
+    assert (locked(live), images(live)) == (["b"], set())
+    (operation,) = operations_in(live.store.view())
+    await live.call("PATCH", f"{OPERATIONS}/{operation.name}", {"spec": {"cancel": True}}, content_type=MERGE)
+    await live.rest(60)
+    assert images(live) == set(), "the node still does not answer, so the data may be half replaced"
     node.faults.clear()
-    assert "data and template are unchanged" in (await roll_back(live, workload))["error"]["message"]  # it attaches
-    await live.rest(30)
+    await live.rest(300)
     assert (images(live), node.data, locked(live)) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"}, [])
 
 
 async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node, autojump_clock):
-    path = f"{ROLLBACK}/{await migrate(live, node)}"
+    workload = await migrate(live, node)
+    path, body = plan_path(workload), {"include": CLAIMS}
     for group, resource, verb in (("apps", "deployments", "patch"), ("", "persistentvolumeclaims", "delete")):
         assert (await live.call("GET", path, **ANN)).status == 403
         name = {"name": verb}
@@ -292,29 +322,28 @@ async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node
         binding = {"metadata": name, "roleRef": {"kind": "Role", **name}, "subjects": [{"kind": "User", "name": "ann"}]}
         await live.request("POST", f"{RBAC}/rolebindings", binding)
     token = (await live.request("GET", path, **ANN))["token"]
-    assert (await live.call("POST", path, {"revision": 0, "token": "stale"}, **ANN)).status == 409
-    assert (await live.call("GET", f"{path}?revision=2")).status == 404
+    assert b"have changed" in (await live.call("POST", route(workload), body | {"token": "stale"}, **ANN)).body
+    assert (await live.call("GET", plan_path(workload, "revision/2"))).status == 404
     assert node.data["a"] == "migrated"
-    await live.call("POST", path, {"revision": 0, "token": token}, **ANN)
+    await live.call("POST", route(workload), body | {"token": token}, **ANN)
     assert node.data["a"] == "old"
 
 
 @fixes("VolumeRollbackUnfinished")
 async def test_advice_finishes_an_interrupted_rollback(live, node, autojump_clock, tmp_path, monkeypatch):
-    workload = await migrate(live, node)
-    await start_stuck_rollback(live, node, workload)
-    # Without its operation, the lock of a volume that may come from a backup is left to the administrator.
-    (operation,) = live.store.view().stored_list(STORED_KIND)
-    live.store.commit(Txn("", (), (Delete(operation.key),)))
-    monkeypatch.setattr(limits, "RESTORE_REVISIONS", 200)
-    for number in range(100):  # the volumes' own revisions are recent, so only the record shows the distance
-        for volume in live.store.view().list(PersistentVolume):
-            live.store.put(with_metadata(volume, labels={"rewritten": str(number)}))
-    node.faults.clear()
-    await live.rest(300)
+    """Version 0.3.0 had rolled back one of the two volumes, and has left its record on both."""
+    await live.rest(30)
+    await set_image(live, "deployments/db", "db:2")
+    node.data["b"], (point,) = "migrated", node.snapshots["a"]
+    record = {"workload": "deployment/db", "revision": 1, "fingerprint": "", "snapshot": point, "undoRevision": 2}
+    record |= {"undoSnapshot": "", "startedAt": live.deps.clock.now().isoformat(), "storeRevision": 1}
+    lock = {BUSY: "9999-01-01T00:00:00+00:00 rollback-of-deployment/db-1", "orchestr8.io/rollback": json.dumps(record)}
+    for volume in (each for each in live.store.view().list(PersistentVolume) if each.metadata.name in node.data):
+        live.store.put(with_metadata(volume, annotations=volume.metadata.annotations | lock))
+    await live.rest(900)
     assert locked(live) == ["a", "b"]
     operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
     problem = await operator.problem("VolumeRollbackUnfinished")
-    await operator.follow(problem, **{"--with-data": "--with-data --yes"})
+    await operator.follow(problem, **{"--to-point": "--yes --to-point"})
     await operator.until_healthy()
     assert node.data == {"a": "old", "b": "old"}

@@ -1,0 +1,184 @@
+"""The client side of going back: show the plan, ask for confirmation, and follow the operation (master/past/)."""
+
+from __future__ import annotations
+
+import datetime as dt
+import sys
+from collections.abc import Iterator
+from typing import NamedTuple
+from urllib.parse import quote
+
+import click
+
+from orchestr8.cli.objects.inspect.history_requests import Document, local_time, request_history
+from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.options.times import format_time
+from orchestr8.cli.output import printing
+from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.output.wrapping import confirm, echo
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
+from orchestr8.errors import Conflict
+from orchestr8.util.terminal_text import sanitized
+
+include_option = click.option(
+    "--include",
+    multiple=True,
+    metavar="KIND/NAME",
+    help="Also take back a part that others use, such as database/db. Can be repeated.",
+)
+
+
+class RewindRequest(NamedTuple):
+    """``target`` is KIND/NAME, and the other fields are those of RewindParameters."""
+
+    namespace: str
+    target: str
+    to: str
+    data: bool = True
+    include: tuple[str, ...] = ()
+    image: str = ""
+
+    @property
+    def route(self) -> str:
+        return rewind_route(self.namespace, self.target)
+
+
+def target_of(item: ResourceRef) -> str:
+    return f"{'app' if item.resource.is_application else item.resource.kind.lower()}/{item.name}"
+
+
+def rewind_route(namespace: str, target: str) -> str:
+    return f"rewind/{quote(namespace)}/{quote(target)}"
+
+
+def has_terminal() -> bool:
+    return sys.stdin.isatty()
+
+
+def roll_out(cluster: Cluster, request: RewindRequest, *, dry_run: bool, asks: bool, shows_diff: bool) -> Document:
+    """Return only the pod templates to earlier revisions. Return the plan."""
+    plan = _fetch_plan(cluster, request)
+    for each in plan["templates"] if shows_diff or dry_run else ():
+        printing.print_difference(each["present"], each["earlier"], each["workload"], f"revision {each['revision']}")
+    printing.print_warnings(plan["warnings"])
+    if not plan["templates"]:
+        echo(f"{request.target} has this revision's template already")
+    if dry_run or not plan["templates"]:
+        return plan
+    if asks:
+        changes = ", ".join(f"{each['workload']} to revision {each['revision']}" for each in plan["templates"])
+        _confirm(f"Roll back {changes}?", default=True)
+    _start(cluster, request, plan)
+    for each in plan["templates"]:
+        echo(sanitized(f"{each['workload']} rolled back to revision {each['revision']} ({each['version']})"))
+    return plan
+
+
+def rewind(cluster: Cluster, request: RewindRequest, *, dry_run: bool, yes: bool) -> Document:
+    """Return the objects and the data to a moment. Return the plan."""
+    plan = _fetch_plan(cluster, request)
+    if not (dry_run or yes) and has_terminal() and (included := _ask_about_shared(plan)):
+        request = request._replace(include=(*request.include, *included))
+        plan = _fetch_plan(cluster, request)
+    if plan["refusal"]:
+        raise Conflict(plan["refusal"])
+    for line in _describe_plan(request, plan):
+        echo(sanitized(line))
+    printing.print_warnings(plan["warnings"])
+    if not dry_run:
+        if not yes:
+            _confirm(f"{'Set these writes aside and take' if plan['data'] else 'Take'} {plan['scope']} back?")
+        _start(cluster, request, plan)
+        for line in _describe_result(request, plan):
+            echo(sanitized(line))
+    return plan
+
+
+def _fetch_plan(cluster: Cluster, request: RewindRequest) -> Document:
+    query = {
+        "to": request.to,
+        "data": str(request.data).lower(),
+        "include": ",".join(request.include),
+        "image": request.image,
+    }
+    return request_history(cluster, request.route, None, **query)
+
+
+def _start(cluster: Cluster, request: RewindRequest, plan: Document) -> None:
+    body = {"to": request.to, "data": request.data, "include": request.include, "image": request.image}
+    run_with_progress(cluster, f"/orchestr8/v1/{request.route}", body | {"token": plan["token"]}, "fetched")
+
+
+def _confirm(question: str, *, default: bool = False) -> None:
+    if not has_terminal():
+        raise Failure("nothing was changed because there is no terminal for the confirmation", "add --yes", 2)
+    confirm(question, default=default)
+
+
+def _ask_about_shared(plan: Document) -> list[str]:
+    included = []
+    for part in (each for each in plan["shared"] if not each["isIncluded"]):
+        users = ", ".join(part["users"])
+        fact = f"{part['name']} is also used by {users}" if users else f"{plan['scope']} does not mount {part['name']}"
+        if click.confirm(sanitized(f"{fact}. Take it back too{', for all of them' if users else ''}?")):
+            included.append(part["name"])
+    return included
+
+
+def _describe_plan(request: RewindRequest, plan: Document) -> Iterator[str]:
+    if plan["usesHistory"]:
+        yield f"The objects of {plan['scope']} return to {format_time(plan['at'])}."
+        yield from (f"  {each}" for each in plan["changes"] or ["No object changes."])
+    else:
+        yield from (f"{each}." for each in plan["changes"])
+    if plan["change"]:
+        yield f"The data returns to the restore point from before {plan['change']}."
+    for each in plan["data"]:
+        since = f"{local_time(each['at'])} ({printing.age_of(each['at'])} ago)"
+        yield f"Claim {each['claim']} is restored from {each['origin']}. Its writes since {since} are set aside."
+        yield from _describe_files(each["files"]) if each["files"] else ()
+    yield from _describe_disagreement(request, plan)
+    yield from plan["remarks"]
+    if plan["restarted"]:
+        yield f"Requests are held for up to a minute while these restart: {', '.join(plan['restarted'])}."
+    if plan["laterPoint"]:
+        yield f"A later restore point has the same images: --to-point {plan['laterPoint']}"
+    if plan["pausesBranch"]:
+        name = plan["scope"].partition("/")[2]
+        yield f"Pushes are not released until you run: orchestr8 source sync {name} -n {request.namespace}"
+
+
+def _describe_files(files: Document) -> Iterator[str]:
+    counts = f"{files['modified']} modified, {files['added']} added, {files['deleted']} deleted"
+    yield f"  files: {counts}" + ("" if files["complete"] else " (not all files were compared)")
+    yield from (f"    {change:<8}  {name if name.isprintable() else ascii(name)}" for change, name in files["examples"])
+
+
+def _describe_disagreement(request: RewindRequest, plan: Document) -> Iterator[str]:
+    times = sorted((dt.datetime.fromisoformat(each["at"]), each["claim"]) for each in plan["data"])
+    if not times or not request.data or (gap := (times[-1][0] - times[0][0]).total_seconds()) < 2:
+        return
+    yield f"The data of claim {times[0][1]} is {printing.format_age(int(gap))} older than that of claim {times[-1][1]}."
+    if plan["agreesAt"]:
+        command = f"orchestr8 rollback {request.target} -n {request.namespace} --at '{local_time(plan['agreesAt'])}'"
+        yield f"For the nearest moment at which they agree: {command}"
+
+
+def _describe_result(request: RewindRequest, plan: Document) -> Iterator[str]:
+    """Give the time of each part that has its own. The operation has already named what did not go back."""
+    scope, claims = plan["scope"], {each["claim"]: local_time(each["at"]) for each in plan["data"]}
+    if plan["usesHistory"]:
+        at = local_time(plan["at"])
+        own = [f"claim {claim} to {time}" for claim, time in claims.items() if time != at]
+        verb, parts = "rewound", [f"its objects to {at}", *own]
+        if not own and not plan["isPartial"]:
+            yield f"{scope} rewound to {at}"
+            return
+    elif scope.startswith("database/") and not plan["templates"] and plan["data"]:
+        yield f"restored {scope.replace('/', ' ')} as of {format_time(plan['data'][0]['at'])}"
+        return
+    else:
+        revisions = (f"{e['workload']} to revision {e['revision']} ({e['version']})" for e in plan["templates"])
+        verb, parts = "and its data rolled back", [*revisions, *(f"claim {e} to {time}" for e, time in claims.items())]
+    yield f"{scope} {'went back only in part' if plan['isPartial'] else verb}: {', '.join(parts)}"
+    yield from _describe_disagreement(request, plan)

@@ -1,0 +1,137 @@
+"""Describe the plan of a rewind for the command line and the dashboard. They show its times in the user's zone."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.operation import RewindParameters
+from orchestr8.api.workloads.revision_list import Document
+from orchestr8.applications.boundary import Ref, application_of
+from orchestr8.applications.rollback import restored_template
+from orchestr8.manifests import yaml_values
+from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.past.objects import TemplateChange, document_version
+from orchestr8.master.past.plan import RewindPlan
+from orchestr8.master.past.planner import workload_permission
+from orchestr8.master.past.versions import label_of
+from orchestr8.master.storage.recovery.versions import snapshot_volume
+from orchestr8.master.storage.restore_points.claims import call_nodes
+from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, ChangeSummary, SnapshotReference
+
+_CHANGES_SECONDS = 10.0
+
+
+class _Preview(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    pass
+
+
+class TemplatePreview(_Preview, frozen=True):
+    """``present`` and ``earlier`` are the pod templates as YAML."""
+
+    workload: str
+    revision: int
+    version: str
+    present: str
+    earlier: str
+
+
+class DataPreview(_Preview, frozen=True):
+    """``files`` summarises what has changed since a restore point."""
+
+    claim: str
+    at: dt.datetime
+    origin: str
+    files: ChangeSummary | None = None
+
+
+class SharedPreview(_Preview, frozen=True):
+    name: str
+    users: list[str]
+    is_included: bool
+
+
+class RewindPreview(_Preview, frozen=True):
+    """The objects return to ``at`` if the plan ``uses_history``, and otherwise only the ``templates`` do.
+
+    ``change`` is what followed the restore point. If the claims return to different times, they have the same one at
+    ``agrees_at``. A plan with a ``refusal`` can run only if more of its ``shared`` parts are included.
+    """
+
+    token: str
+    scope: str
+    at: dt.datetime | None
+    uses_history: bool
+    change: str
+    later_point: str
+    changes: list[str]
+    templates: list[TemplatePreview]
+    data: list[DataPreview]
+    agrees_at: dt.datetime | None
+    shared: list[SharedPreview]
+    remarks: list[str]
+    is_partial: bool
+    restarted: list[str]
+    pauses_branch: bool
+    refusal: str
+    warnings: list[str]
+
+
+async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindParameters) -> RewindPreview:
+    if parameters.rolls_out and api.may(workload_permission("patch", api.namespace, plan.subject.target)):
+        # Admission may refuse the templates, or warn about the options that they lack.
+        for change in plan.changes:
+            await change.send(api, dry_run=True)
+    templates = [each for each in plan.changes if isinstance(each, TemplateChange) and each.revision]
+    files, moment = await _changed_files(api, plan), plan.moment
+    return RewindPreview(
+        token=plan.token,
+        scope=str(plan.subject.scope),
+        at=moment.at,
+        uses_history=moment.revisions is None,
+        change=moment.change,
+        later_point=moment.later_point,
+        changes=[each.describe() for each in plan.changes],
+        templates=[await _describe_template(plan, each) for each in templates],
+        data=[DataPreview(claim=e.claim, at=e.at, origin=e.origin, files=files.get(e.claim)) for e in plan.data.items],
+        agrees_at=plan.data.agreeing_time(moment.at) if moment.at and moment.data and not moment.data.is_undo else None,
+        shared=[
+            SharedPreview(name=name, users=[*map(str, part.users)], is_included=name in plan.sharing.included)
+            for name, part in sorted(plan.shared.items())
+        ],
+        remarks=plan.remarks,
+        is_partial=bool(plan.data.kept or plan.left_alone),
+        restarted=[label_of(key) for key in plan.workloads if plan.wanted.get(key, True)],
+        pauses_branch=plan.pauses_branch,
+        refusal=plan.refusal,
+        warnings=list(api.warnings),
+    )
+
+
+async def _describe_template(plan: RewindPlan, change: TemplateChange) -> TemplatePreview:
+    live, revision = change.live, (plan.moment.revisions or {})[Ref(change.key.kind, change.key.name)]
+    is_application = application_of(live["metadata"].get("labels") or {})
+    both: tuple[Document, ...] = (
+        live["spec"]["template"],
+        restored_template(live, revision) if is_application else revision.template,
+    )
+    present, earlier = await run_in_thread_if_large(
+        len(msgspec.json.encode(both)), lambda: [*map(yaml_values.dump, both)]
+    )
+    version = document_version(change.body)
+    return TemplatePreview(
+        workload=label_of(change.key), revision=change.revision, version=version, present=present, earlier=earlier
+    )
+
+
+async def _changed_files(api: RequesterApi, plan: RewindPlan) -> dict[str, ChangeSummary]:
+    """Compare the volumes with the restore point that the user has named. A volume that does not answer is left out."""
+    point = plan.moment.data.point if plan.moment.data and plan.moment.revisions else ""
+    claims = (each.claim for each in plan.data.items if point and each.snapshot == point and each.entry is None)
+    bound = [found for each in claims if (found := snapshot_volume(api.view, api.namespace, each))]
+    changes, _ = await call_nodes(
+        api.deps, bound, SNAPSHOT_CHANGES, lambda volume: SnapshotReference(volume=volume, id=point), _CHANGES_SECONDS
+    )
+    return changes
