@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import itertools
 import os
 import subprocess
 from collections.abc import Iterator
@@ -14,7 +15,8 @@ import trio
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.config import WorkerSection, WorkerSettings
-from orchestr8.rpc.methods.volumes import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
+from orchestr8.errors import Unavailable
+from orchestr8.rpc.methods.volumes import CloneRequest, GrowRequest, SnapshotGroup, SnapshotReference, SnapshotRequest
 from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
@@ -306,3 +308,24 @@ async def test_periodic_snapshots_follow_changes_and_give_way_first(volumes: Lin
         old.write(bytes(os.statvfs(files).f_bavail * 4096 - 32 * MIB))
     sync_file_system(files)
     assert await trim(volumes) == [] and await snapshot_ids(volumes) == ["release"]
+
+
+@pytest.mark.parametrize("lost_at", [0, 1, 2, 3])
+async def test_group_leaves_out_a_missing_volume_and_leaves_nothing_if_its_master_is_lost(
+    volumes: LinuxVolumes, lost_at: int
+) -> None:
+    async def keep_step() -> None:
+        if next(steps) == lost_at:
+            raise Unavailable("the master is gone")
+        await trio.lowlevel.checkpoint()
+
+    steps, top = itertools.count(1), (await create(volumes)).resolve().parents[1]
+    await create(volumes, name="other")
+    group = SnapshotGroup([SnapshotRequest(volume=name, id="point") for name in ("pv", "missing", "other")])
+    if lost_at:
+        with pytest.raises(Unavailable):
+            await volumes.disks.create_together(group, keep_step)
+        assert await snapshot_ids(volumes, "") == [] and [each.name for each in top.iterdir()] == ["data"]
+    for _ in range(2):
+        assert sorted(await volumes.disks.create_together(group, keep_step)) == ["other", "pv"]
+    assert await snapshot_ids(volumes, "") == ["point", "point"]
