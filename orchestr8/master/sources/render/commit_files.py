@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from orchestr8.compose.bind_sources import PathKind, kind_of_directory
-from orchestr8.compose.files import Options, ProjectFiles, Scope
+from orchestr8.compose.files import FileScope, Options, ProjectFiles
 from orchestr8.compose.project import COPY_BYTES, COPY_FILES, LocalFile
 from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
 from orchestr8.master.sources.render.tree import LFS_POINTER, LINK, LINK_BYTES, LINKS_MAX, SUBMODULE, Tree
@@ -23,7 +23,7 @@ class CommitFiles(ProjectFiles):
 
     def __init__(self, tree: Tree, directory: str, options: Options) -> None:
         self._tree = tree
-        super().__init__(options, Scope(ROOT / directory, options.environ, _HOME))
+        super().__init__(options, FileScope(ROOT / directory, options.environ, _HOME))
 
     def resolve(self, path: Path) -> str:
         """Follow symlinks, and return the path within the commit, which need not exist."""
