@@ -45,17 +45,20 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     query("insert into users values ('bob')")
 
     command = ["rollback", "deploy/app", "-n", space.name, "--with-data"]
+    refusal = cluster.cli(*command, "--yes", check=False)
+    assert "pvc/data is left as it is, because deployment/db also uses it" in refusal
+    command += ["--include", "pvc/data"]
     plan = cluster.cli(*command, check=False)  # there is no terminal, so this only shows the plan
-    assert "Claim data loses all writes since" in plan
+    assert "Claim data is restored from a snapshot. Its writes since" in plan
     assert "modified  pg/" in plan
-    assert "These workloads restart: deployment/app, deployment/db." in plan
+    assert "while these restart: deployment/app, deployment/db." in plan
     assert query("select count(*) from users") == "2"
 
     output = cluster.cli(*command, "--yes", timeout_seconds=180)
     assert app_images() <= {WEB}
     assert query("select * from users") == "ann|ann@example.org"
 
-    undo = output.partition("To undo this rollback: orchestr8 ")[2].partition("If pods are still starting")[0].split()
+    undo = output.partition("To undo this rollback: orchestr8 ")[2].splitlines()[0].split()
     cluster.cli(*undo, "--yes", timeout_seconds=180)
     assert query("select * from users order by name").split() == ["ann", "bob"]
     space.live_pods("app", 1)
@@ -64,7 +67,7 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     cluster.cli("rollout", "undo", "deploy/app", "-n", space.name)
     points = cluster.cli("rollout", "history", "deploy/app", "-n", space.name).partition("RESTORE-POINT")[2]
     first, *later = points.splitlines()[1:]
-    assert "(default)" in first and f"the change to {WEB2}" in first and len(later) == 3
+    assert "(default)" in first and f"the change to {WEB2.rpartition('/')[2]}" in first and len(later) == 3
     cluster.cli(*command, "--yes", timeout_seconds=180)
     assert app_images() <= {WEB}
     assert query("select * from users") == "ann|ann@example.org"
