@@ -26,8 +26,7 @@ _HINT = (
 
 async def check_c_libraries(session: ReleaseSession, plan: ReleasePlan) -> None:
     """Raise OperationFailed unless each server whose tag gets a new digest is known to keep its libraries."""
-    request = session.request
-    if not session.follows_images or request.again or request.up:
+    if not session.follows_images or session.request.again:
         return
     for planned in (each for each in plan.workloads if each.key in plan.live and each.key[0] != "Job"):
         live = plan.live[planned.key]

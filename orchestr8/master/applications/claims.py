@@ -48,12 +48,12 @@ async def check_claims(
     choice: str,
     versioned: Collection[str] = (),
     *,
-    is_up: bool = False,
+    respects_discards: bool = False,
 ) -> dict[str, EarlierData]:
     """Refuse a plan that endangers data, and return the data that each of its ``new`` claims is to get.
 
     ``used`` names the claims that the plan mounts, and ``versioned`` the databases whose version the user has chosen.
-    ``is_up`` is set for `compose up`, which starts afresh after `down -v`, as in Docker.
+    With ``respects_discards``, a claim that `compose down -v` has deleted starts afresh.
     """
     existing = {name: claim for name in sorted(used) if (claim := await api.find(CLAIM, name))}
     _check_copied(api.namespace, {name: _annotation(claim, COPY_STATE) for name, claim in existing.items()})
@@ -74,7 +74,7 @@ async def check_claims(
             check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
         if _annotation(claim, HAS_FILES):
             continue
-        if choice == "ignore" or (choice != "restore" and is_up and await _was_discarded(api, name)):
+        if choice == "ignore" or (choice != "restore" and respects_discards and await _was_discarded(api, name)):
             continue
         if places := await _find_for_new_claim(api, name, choice):
             found[name] = places

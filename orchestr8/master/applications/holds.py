@@ -15,6 +15,7 @@ from orchestr8.applications.plan import ReleasePlan, images_of
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
 from orchestr8.errors import Conflict
 from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.pods import find_workload
 from orchestr8.master.applications.released_versions import VersionHistory, source_files
 from orchestr8.master.applications.session import ReleaseSession
@@ -53,16 +54,16 @@ async def choose_commit(session: ReleaseSession, checkout: GitCheckout) -> GitCh
     return None
 
 
-async def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool:
+async def keep_running_image(session: ReleaseSession, planner: Planner, plan: ReleasePlan) -> bool:
     """Return whether the request now has the image that runs instead of the plan's, and must be planned again.
 
     Raises OperationFailed if the plan has a rolled-back version that only other files could replace.
     """
     request, app = session.request, find_application(session.view, session.namespace, session.name)
-    is_asked = request.again or request.up or (session.checkout and not session.checkout.is_repeat)
-    if app is None or request.database or is_asked or session.keeps_version:
+    is_asked = request.again or (session.checkout and not session.checkout.is_repeat)
+    if app is None or not planner.respects_holds or is_asked or session.keeps_version:
         return False
-    for planned in plan.workloads if request.project or request.images else plan.workloads[:1]:
+    for planned in plan.workloads[:1] if planner.can_keep_image else plan.workloads:
         live, images = find_workload(session.view, session.namespace, planned.key), images_of(planned.objects[-1])
         if live is None or live.kind == "Job":
             continue
@@ -71,7 +72,7 @@ async def keep_running_image(session: ReleaseSession, plan: ReleasePlan) -> bool
             session.keeps_version |= bool(history.rolled_back and request.application.edit)
             continue
         is_rolled_back, name = history.has_rolled_back(images), with_short_digest(images[0])
-        if request.project or request.images:
+        if not planner.can_keep_image:
             if is_rolled_back or history.has_rolled_back_files(source_files(session, planned.key[1])):
                 raise _refusal(request, planned.title, name)
         elif _names_other_image(request, history.images[0]):

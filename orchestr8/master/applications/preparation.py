@@ -18,7 +18,6 @@ from orchestr8.compose.coolify.generated import GENERATED_FOR
 from orchestr8.errors import Conflict
 from orchestr8.master.applications import command, followers, rollout
 from orchestr8.master.applications.c_library import check_c_libraries
-from orchestr8.master.applications.carry_over import carry_over_files
 from orchestr8.master.applications.checkout import with_checkout
 from orchestr8.master.applications.holds import keep_running_image
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
@@ -29,7 +28,7 @@ from orchestr8.master.applications.rehearsal.procedure import rehearse, wants_re
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.typed import as_object
-from orchestr8.master.applications.validation import CheckedPlan, check_release
+from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.applications.writing import PlanWriter
 from orchestr8.master.status.operation_checks import record_served
 
@@ -41,18 +40,19 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
     request = session.request
     inputs = PlannerInputs(random=session.deps.names.random_bytes(32).hex(), ingress=ingress_of(request))
     planner, sites = planner_for(session, request, inputs), ReleaseSites(session, inputs.ingress)
-    if request.project is None:  # the proxies can start during the build, unless a file may have more host names
-        await sites.open(session, HostChange.of(request.application))
+    if (known_hosts := planner.known_hosts) is not None:  # the proxies can start during the build
+        await sites.open(session, known_hosts)
     plan = await planner.prepare(session)
-    if await keep_running_image(session, plan):
+    if await keep_running_image(session, planner, plan):
         planner = planner_for(session, session.request, inputs)
         plan = await planner.prepare(session)
-    await check_c_libraries(session, plan)
-    checked = await check_release(planner, plan)
-    if request.is_for_container and await carry_over_files(session, checked):
+    if planner.checks_updates:
+        await check_c_libraries(session, plan)
+    checked = await planner.check(plan)
+    if await planner.carry_over_files(session, checked):
         await rollout.wait_for_held_requests(session, inputs.ingress)
-        checked = await check_release(planner, plan := await planner.plan())
-    if request.project is not None:
+        checked = await planner.check(plan := await planner.plan())
+    if known_hosts is None:
         for name, host in plan.other_sites:
             await ReleaseSites(session, name).check(HostChange(host))
         inputs = planner.inputs
@@ -69,7 +69,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
     for key in restarted:
         await rollout.wait_for_images(session, checked.results[key])
     breaks_previous = False
-    if (restarted or runs_command) and wants_rehearsal(session, checked):
+    if (restarted or runs_command) and wants_rehearsal(session, checked, is_supported=planner.checks_updates):
         breaks_previous = await rehearse(session, checked, runs_command=runs_command, stops_pods=stops_pods)
         stops_pods |= breaks_previous
         # No edit was refused during the rehearsal, and an undo must not discard one.
@@ -77,7 +77,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
         live = {key: found for key in plan.live if (found := await session.find(*key))}
         latest = await planner.plan()
         plan = msgspec.structs.replace(latest, files=plan.files, live=live | latest.live)
-        checked = await check_release(planner, plan)
+        checked = await planner.check(plan)
     await rollout.check_restart(session, checked, {*restarted, *([plan.main_key] if stops_pods else ())})
     await record_served(session.run, ingress_hosts(plan.live.get(("Ingress", inputs.ingress))))
     if plan.files:

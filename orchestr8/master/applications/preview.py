@@ -25,7 +25,6 @@ from orchestr8.master.applications.planners.selection import ingress_of, planner
 from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request
 from orchestr8.master.applications.site import ReleaseSites, enable_ingress
-from orchestr8.master.applications.validation import check_release
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
@@ -43,7 +42,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     planner = planner_for(api, request, PlannerInputs(random=_derive_random(api), ingress=ingress_of(request)))
     plan, sites = await planner.prepare(None), ReleaseSites(api, planner.inputs.ingress)
     await sites.check(plan.hosts)
-    checked, steps = await check_release(planner, plan), []
+    checked, steps = await planner.check(plan), []
     if sites.needs_ingress:
         await enable_ingress(api, dryRun="All")
         api.warn("this enables Ingress for the cluster, so the nodes will accept HTTP and HTTPS requests")

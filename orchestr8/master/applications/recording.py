@@ -15,6 +15,7 @@ from orchestr8.applications.variables import env_files_annotation
 from orchestr8.errors import Conflict
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.planners.selection import is_recorded
 from orchestr8.master.applications.reconcile import is_defined
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -45,7 +46,7 @@ def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
     if options.origin and request.source:
         request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
     app = find_application(view, options.namespace, options.name)
-    if not (_is_recorded(request) and request.source and app and app.status.kept_options):
+    if not (is_recorded(request) and request.source and app and app.status.kept_options):
         return request
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
     new, old = options.origin, kept.application.origin
@@ -65,7 +66,7 @@ def record_step(
 ) -> TransactionStep | None:
     """The requester needs no right to the Application, because it only describes what the release does."""
     options, created = request.application, operation.obj.metadata.creation_timestamp
-    if not _is_recorded(request) or not is_defined(view):
+    if not is_recorded(request) or not is_defined(view):
         return None
     check_settled(view, options.namespace, options.name)
     metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=uid, creation_timestamp=created)
@@ -88,8 +89,3 @@ def record_step(
         status = replace(status, updater=conceal(view, (app.obj.metadata.uid, user), uid))
     changed = app.with_status(status).with_observed_spec(synchronized(app.spec, with_options(spec, request)))
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
-
-
-def _is_recorded(request: ReleaseRequest) -> bool:
-    """A database is no application. `compose up` has no options to keep, so its project is simply adopted."""
-    return request.database is None and not (request.project and request.project.up)

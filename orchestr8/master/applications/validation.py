@@ -7,14 +7,10 @@ from typing import Literal, NamedTuple
 from orchestr8.api.apply.server_side import user_content
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey, ReleasePlan, object_key
-from orchestr8.applications.update import CLAIM, check_not_deleted
-from orchestr8.compose.objects import claims_in
+from orchestr8.applications.update import check_not_deleted
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.applying import apply_object, naming_object
-from orchestr8.master.applications.claims import check_claims
-from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.requester import RequesterApi
-from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
@@ -38,16 +34,9 @@ class CheckedPlan(NamedTuple):
         return bool(self.results[key]["spec"]["template"] != self.plan.live[key]["spec"]["template"])
 
 
-async def check_release(planner: Planner, plan: ReleasePlan) -> CheckedPlan:
-    """Guard the data, and send every change as a dry run. That needs the namespace, which a preview may lack."""
-    api, request, results = planner.api, planner.request, {}
-    check_calls(api.view, api.namespace, request.application.calls or ())
-    new = [each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live]
-    used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
-    is_copying = request.up is not None and bool(request.up.docker_host)
-    versioned = [each.name for each in planner.inputs.databases if each.version or each.image]
-    choice = "refuse" if request.images else request.deleted_data  # nobody can answer for an automatic update
-    restored = await check_claims(api, new, () if is_copying else used, choice, versioned, is_up=request.up is not None)
+async def dry_run(api: RequesterApi, plan: ReleasePlan, where: str) -> dict[ObjectKey, Document]:
+    """Return each object as it would be stored. That needs the namespace, which a preview may lack."""
+    results = {}
     replaced = {(each.kind, each.name) for each in plan.replaced}
     for removal in (*plan.replaced, *plan.leftovers):
         await api.delete(removal, dry_run=True)
@@ -56,7 +45,7 @@ async def check_release(planner: Planner, plan: ReleasePlan) -> CheckedPlan:
         live = plan.live.get(key)
         if live is not None and key not in replaced:
             check_not_deleted(live)
-        with naming_object(planner.where, each):
+        with naming_object(where, each):
             if each == live or not api.has_namespace:
                 results[key] = each
             elif key in replaced:
@@ -65,8 +54,7 @@ async def check_release(planner: Planner, plan: ReleasePlan) -> CheckedPlan:
                 results[key] = await apply_object(api, each, live, dry_run=True)
             else:
                 results[key] = await api.validate(each)
-    api.warn(*planner.warnings(plan, list(results.values())))
-    return CheckedPlan(plan, results, restored)
+    return results
 
 
 async def _validate_replacement(api: RequesterApi, document: Document) -> Document:

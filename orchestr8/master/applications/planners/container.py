@@ -65,6 +65,10 @@ from orchestr8.master.operations.requested import OperationFailed
 class ContainerPlanner(Planner):
     _is_uninspected = False  # a preview cannot know which VOLUME paths the release will find
 
+    @property
+    def can_keep_image(self) -> bool:
+        return not self.request.images  # an automatic update changes nothing else
+
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         app, details, image = self.request.application, self.request.details, self.request.application.image
         if session is not None and self.request.build is not None:

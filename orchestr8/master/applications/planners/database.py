@@ -23,6 +23,8 @@ _PASSWORD_BYTES = 24
 
 
 class DatabasePlanner(Planner):
+    respects_holds = False
+
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         random = self.api.deps.names.random_bytes(32).hex()  # also in a preview, because users apply its Secret
         self.inputs = replace(self.inputs, databases=list(filter(None, [self.request.database])), random=random)

@@ -27,5 +27,10 @@ class PlannerInputs(msgspec.Struct, frozen=True, kw_only=True):
     outdated_imports: list[str] = []
     ingress: str = ""
 
+    @property
+    def versioned_databases(self) -> list[str]:
+        """Return the databases whose version the user has chosen."""
+        return [each.name for each in self.databases if each.version or each.image]
+
     def secret(self, purpose: str) -> bytes:
         return hmac.digest(self.random.encode(), purpose.encode(), "sha256")

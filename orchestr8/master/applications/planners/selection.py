@@ -31,3 +31,11 @@ def ingress_of(request: ReleaseRequest) -> str:
     app = request.application
     is_removed = app.edit is not None and ("Ingress", app.name) in app.edit.removed_objects
     return app.name if request.is_for_container and not is_removed else ""
+
+
+def is_recorded(request: ReleaseRequest) -> bool:
+    """Return whether the Application records the request's options.
+
+    A database is no application. `compose up` has no options to keep, so its project is simply adopted.
+    """
+    return request.database is None and request.up is None

@@ -61,12 +61,12 @@ def _is_update(session: ReleaseSession, checked: CheckedPlan) -> bool:
     return bool(session.request.images) or (has_moved and session.follows_images and not is_declined)
 
 
-def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan) -> bool:
+def wants_rehearsal(session: ReleaseSession, checked: CheckedPlan, *, is_supported: bool) -> bool:
     """A copy inherits the option with the workloads, but has no users to protect."""
     is_on = _is_update(session, checked) or recorded_rehearsal(checked.results.values())[0]
     if not is_on or find_copy(session.view, session.namespace):
         return False
-    if session.request.up is not None:
+    if not is_supported:
         session.warn("`compose up` does not rehearse a release: only `deploy` does")
     elif any(
         has_served(session.view, as_object(each)) for key, each in checked.plan.live.items() if key[0] in WORKLOAD_KINDS
