@@ -14,6 +14,7 @@ from orchestr8.applications.plan import object_key
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.object_client import RequestRejected, is_autoscaled
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.typed import as_object
 
 
 async def apply_object(api: RequesterApi, document: Document, live: Document | None, *, dry_run: bool) -> Document:
@@ -21,13 +22,13 @@ async def apply_object(api: RequesterApi, document: Document, live: Document | N
     target = api.target(*object_key(document))
     document = document | {"metadata": document["metadata"] | {"namespace": api.namespace}}
     if live is not None and "replicas" in document.get("spec", ()) and is_autoscaled(api.view, target):
-        document = document | {"spec": document["spec"] | {"replicas": live["spec"]["replicas"]}}
+        document = document | {"spec": document["spec"] | {"replicas": as_object(live).spec.replicas}}
     annotated, layout = with_last_applied(document), server_side.layout_for(document)
     if sum(len(name) + len(text.encode()) for name, text in annotations_of(annotated).items()) > ANNOTATION_BYTES:
         annotated = document
     entries = server_side.take_over_dropped(live, document) if live is not None else []
     if live is not None and entries and not dry_run:
-        metadata = {"managedFields": entries, "resourceVersion": live["metadata"]["resourceVersion"]}
+        metadata = {"managedFields": entries, "resourceVersion": as_object(live).metadata.resource_version}
         await api.client.request("PATCH", target, {"metadata": metadata}, MERGE_PATCH)
     # The server cannot merge a list with a repeated key, such as one port on two addresses.
     distinct = server_side.without_repeated_keys(layout, annotated)

@@ -10,6 +10,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildResult, ImageDetails
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.operation import BUILD_LOG, NOTE
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import BUILD_POD_HINT, STAYS_SHARED, build_pod, pull_hint
 from orchestr8.applications.project_request import PendingBuild, ServiceBuild
@@ -18,6 +19,7 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.pods import loaded_on
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.builds.ownership import (
     find_built_image,
     has_shared_build,
@@ -124,16 +126,16 @@ async def _build_on_node(session: ReleaseSession, workload: str, build: PendingB
         raise OperationFailed(f"node {build.node} has left the cluster before the build", "run the command again")
     try:
         document = build_pod(codec.to_builtins(node), await session.list_objects("LimitRange"))
-        pod = await session.write(session.owned(document))
+        pod = as_type(Pod, await session.write(session.owned(document)))
     except RequestRejected as error:
         if error.status != 403:
             raise
         raise Forbidden(f"cannot create the build pod: {error.message}. {BUILD_POD_HINT}") from error
     session.run.progress.step(f"building on {build.node}")
     try:
-        return await _follow_build(session, workload, build, pod["metadata"]["uid"])
+        return await _follow_build(session, workload, build, pod.metadata.uid)
     finally:
-        await session.clean_up_pod(pod["metadata"]["name"])
+        await session.clean_up_pod(pod.metadata.name)
 
 
 async def _follow_build(session: ReleaseSession, workload: str, build: PendingBuild, pod_uid: str) -> BuildResult:

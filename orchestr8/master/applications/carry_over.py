@@ -18,6 +18,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.operation import NOTE, TIMED_OUT
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import SELECTED_NODE, node_of
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.followers import updated_follower
@@ -52,6 +53,7 @@ from orchestr8.master.apiserver.admission.unclaimed_files import (
 from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.applications.inspection import Inspection, InspectionPlace, inspect_images
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.operations.requested import OperationFailed
@@ -80,7 +82,7 @@ async def carry_over_files(session: ReleaseSession, checked: CheckedPlan) -> boo
         return False
     found = await _find_volumes(session, live, [*ignored, *mounts_by_path(main_container(codec.to_builtins(live)))])
     volumes, pods = [], {pod.metadata.uid: pod for pod, _ in found}
-    is_shared = max(len(pods), live.spec.replicas or 0, planned["spec"]["replicas"]) > 1
+    is_shared = max(len(pods), live.spec.replicas or 0, as_type(Deployment, planned).spec.replicas or 0) > 1
     for pod, each in found:
         volume, is_planned = _volume_for(session, planned, each)
         if obstacle := await _find_obstacle(session, checked, pod, volume, is_shared=is_shared):
@@ -209,7 +211,9 @@ async def _keep(
     node = pod.spec.node_name or ""
     try:
         for volume, claim in claims:
-            request = KeepRequest(pod.metadata.uid, container, volume.path, claim["metadata"]["uid"])
+            request = KeepRequest(
+                pod.metadata.uid, container, volume.path, as_type(PersistentVolumeClaim, claim).metadata.uid
+            )
             with trio.fail_after(_NODE_SECONDS):
                 async with ANONYMOUS_KEEP.open_on(session.deps.sessions, node, request) as stream:
                     await stream.receive()

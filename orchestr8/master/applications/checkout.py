@@ -35,6 +35,7 @@ from orchestr8.master.applications.holds import choose_commit
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.builds.ownership import usable_images
 from orchestr8.master.builds.permission import check_may_build, check_untrusted_build
 from orchestr8.master.clones.record import find_copy, find_production
@@ -164,7 +165,7 @@ async def _prepare_build(
         await reuse_image(session, name)
     else:
         previous = earlier[0].spec.source or "" if earlier else ""
-        node = choose_node(_nodes(session), architecture, previous, is_untrusted=True)["metadata"]["name"]
+        node = as_type(Node, choose_node(_nodes(session), architecture, previous, is_untrusted=True)).metadata.name
         check_untrusted_build(session.view, session.namespace, node)
         session.run.print(NOTE, f"Building {build.name} on {node} ({architecture})")
         await _upload(session, node, directory / ARCHIVE, packed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import shlex
 from collections.abc import Collection, Sequence
@@ -10,15 +11,17 @@ from urllib.parse import urlencode
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.encoding import codec
 from orchestr8.api.operation import BAD_OPTION, EARLIER_DATA, NOTE, RESTORE, TIMED_OUT, WORK_FAILED, RestoreParameters
-from orchestr8.api.storage.claim import DISCARDED_BY_DOWN
+from orchestr8.api.storage.claim import DISCARDED_BY_DOWN, PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HAS_FILES
 from orchestr8.api.storage.trash_messages import UNDELETE_ENTRY
 from orchestr8.api.storage.volume import AWAITS_RESTORE
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import COPY_STATE, USED
 from orchestr8.applications.databases.objects import DATABASE_LABEL, check_no_claim, older_postgres_claims
-from orchestr8.applications.objects import Document
+from orchestr8.applications.objects import Document, set_annotation
+from orchestr8.applications.plan import object_key
 from orchestr8.applications.update import CLAIM, check_not_deleted
 from orchestr8.errors import Conflict, Forbidden
 from orchestr8.master.access.operation_requests import operation_permission, unfinished_requests
@@ -27,6 +30,7 @@ from orchestr8.master.apiserver.messages import Query, Request, Response
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.operations.arbiter import is_holder
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.requested import OperationFailed
@@ -43,7 +47,7 @@ _UNDELETE_SECONDS, _RECONNECT_SECONDS = 60.0, 20.0
 
 async def check_claims(
     api: RequesterApi,
-    new: Sequence[Document],
+    new: Sequence[PersistentVolumeClaim],
     used: Collection[str],
     choice: str,
     versioned: Collection[str] = (),
@@ -55,21 +59,21 @@ async def check_claims(
     ``used`` names the claims that the plan mounts, and ``versioned`` the databases whose version the user has chosen.
     With ``respects_discards``, a claim that `compose down -v` has deleted starts afresh.
     """
-    existing = {name: claim for name in sorted(used) if (claim := await api.find(CLAIM, name))}
+    existing = {name: claim for name in sorted(used) if (claim := await api.get(PersistentVolumeClaim, name))}
     _check_copied(api.namespace, {name: _annotation(claim, COPY_STATE) for name, claim in existing.items()})
     running = filter(is_holder, unfinished_requests(api.view, api.namespace))
     restoring = {each.spec.target for each in running if each.spec.type == RESTORE}
     for name, claim in existing.items():
-        check_not_deleted(claim)
+        check_not_deleted(codec.to_builtins(claim))
         if name not in restoring:  # otherwise this is a preview, and the release will wait
             _check_restored(claim, "its restore has not finished", Conflict.code)
         if choice == "restore":
             await _warn_not_restored(api, name)
-    for name in sorted({*used} - existing.keys() - {each["metadata"]["name"] for each in new}):
+    for name in sorted({*used} - existing.keys() - {each.metadata.name for each in new}):
         await _check_not_lost(api, name)
     found: dict[str, list[EarlierData]] = {}
     for claim in new:
-        name, database = claim["metadata"]["name"], claim["metadata"].get("labels", {}).get(DATABASE_LABEL)
+        name, database = claim.metadata.name, claim.metadata.labels.get(DATABASE_LABEL)
         if database:
             check_no_claim(database, await api.list_objects(CLAIM, labelSelector=f"{DATABASE_LABEL}={database}"))
         if _annotation(claim, HAS_FILES):
@@ -83,16 +87,16 @@ async def check_claims(
     return _choose(api, found, choice)
 
 
-async def _find_deleted(api: RequesterApi, name: str) -> Document:
-    """Return the last claim with this name as it was deleted, or {} if the history has none."""
+async def _find_deleted(api: RequesterApi, name: str) -> PersistentVolumeClaim | None:
+    """Return the last claim with this name as it was deleted, or None if the history has none."""
     history = api.deps.history
     json = await history.deleted_version(Key(CLAIM, api.namespace, name)) if history is not None else b""
-    return dict(msgspec.json.decode(json or b"{}"))
+    return msgspec.json.decode(json, type=PersistentVolumeClaim) if json else None
 
 
 async def _was_discarded(api: RequesterApi, name: str) -> bool:
     claim = await _find_deleted(api, name)
-    return bool(claim and _annotation(claim, DISCARDED_BY_DOWN) == claim["metadata"]["uid"])
+    return bool(claim and _annotation(claim, DISCARDED_BY_DOWN) == claim.metadata.uid)
 
 
 def _choose(api: RequesterApi, found: dict[str, list[EarlierData]], choice: str) -> dict[str, EarlierData]:
@@ -116,7 +120,7 @@ async def _find_for_new_claim(api: RequesterApi, name: str, choice: str) -> list
     search = await _search(api, name, retry_seconds=0.0 if choice == "warn" else _RECONNECT_SECONDS)
     if search.unread:
         problem = f"cannot read {' or '.join(search.unread)}, which may have the data of an earlier claim {name}"
-        had_data = choice == "refuse" and (await _find_deleted(api, name)).get("spec", {}).get("volumeName")
+        had_data = choice == "refuse" and (deleted := await _find_deleted(api, name)) and deleted.spec.volume_name
         if (choice == "restore" or had_data) and not search.found:
             raise OperationFailed(problem, f"see `orchestr8 status` and deploy again, or use {_START_EMPTY}")
         api.warn(problem)
@@ -147,9 +151,9 @@ def _check_copied(namespace: str, states: dict[str, str]) -> None:
         raise OperationFailed(message, hint, Conflict.code)
 
 
-def _check_restored(claim: Document, cause: str, reason: str) -> None:
+def _check_restored(claim: PersistentVolumeClaim, cause: str, reason: str) -> None:
     if source := _annotation(claim, AWAITS_RESTORE):
-        name, namespace = claim["metadata"]["name"], claim["metadata"]["namespace"]
+        name, namespace = claim.metadata.name, claim.metadata.namespace
         restore, delete = _restore_command(namespace, name, source), f"orchestr8 delete pvc {name} -n {namespace}"
         hint = f"run `{restore}`, or discard the empty claim with `{delete}`. Then deploy again"
         raise OperationFailed(f"the claim {name} has no data, because {cause}", hint, reason)
@@ -193,18 +197,18 @@ def _check_may_restore(api: RequesterApi, name: str) -> None:
 
 async def create_with_data(session: ReleaseSession, claim: Document, data: EarlierData) -> None:
     """Create the claim with its earlier data, or resume that. It admits no pod until it has the data."""
-    name = claim["metadata"]["name"]
+    _, name = object_key(claim)
     if await session.find(CLAIM, name) is None and not (data.volume and await _revert(session, name, data.volume)):
         if not data.source:
             hint = f"see `orchestr8 volume list`, or add {_START_EMPTY}"
             raise OperationFailed(f"cannot revert the claim {name}, whose data is still in {data.description}", hint)
         _check_may_restore(session, name)
-        annotations = {**claim["metadata"].get("annotations", {}), AWAITS_RESTORE: data.source}
-        await session.write(claim | {"metadata": claim["metadata"] | {"annotations": annotations}})
-    live = await session.client.request("GET", session.target(CLAIM, name))
-    if data.volume and live["spec"].get("volumeName") == data.volume:
+        set_annotation(waiting := copy.deepcopy(claim), AWAITS_RESTORE, data.source)
+        await session.write(waiting)
+    live = await _read_claim(session, name)
+    if data.volume and live.spec.volume_name == data.volume:
         await _wait_until_undeleted(session, name)
-    elif is_generated_for(live["metadata"]["uid"], session.run.operation.obj.metadata.uid):
+    elif is_generated_for(live.metadata.uid, session.run.operation.obj.metadata.uid):
         if _annotation(live, AWAITS_RESTORE):
             await _restore(session, name, data.source)
     else:
@@ -265,12 +269,16 @@ async def _restore(session: ReleaseSession, name: str, source: str) -> None:
     while (operation := find_operation(session.view, session.namespace, child)) and not operation.is_finished:
         await session.pause(f"restoring claim {name} {operation.status.progress}".rstrip())
     cause = f"its restore failed: {operation.status.message if operation else 'the operation was deleted'}"
-    _check_restored(await session.client.request("GET", session.target(CLAIM, name)), cause, WORK_FAILED)
+    _check_restored(await _read_claim(session, name), cause, WORK_FAILED)
+
+
+async def _read_claim(api: RequesterApi, name: str) -> PersistentVolumeClaim:
+    return as_type(PersistentVolumeClaim, await api.client.request("GET", api.target(CLAIM, name)))
 
 
 def _restore_command(namespace: str, claim: str, source: str) -> str:
     return f"orchestr8 volume restore {claim} -n {namespace} --from {shlex.quote(source)}"
 
 
-def _annotation(claim: Document, key: str) -> str:
-    return str(claim["metadata"].get("annotations", {}).get(key, ""))
+def _annotation(claim: PersistentVolumeClaim, key: str) -> str:
+    return claim.metadata.annotations.get(key, "")

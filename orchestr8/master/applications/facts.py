@@ -6,9 +6,11 @@ from contextlib import suppress
 
 import msgspec
 
+from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import DETAILS, ImageDetails
 from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.operation import REHEARSAL_IMPOSSIBLE, WORK_FAILED
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications import images
 from orchestr8.applications.facts import ApplicationFacts, ImageFacts
 from orchestr8.applications.objects import APPLICATION_LABEL, DeployOptions, Document
@@ -19,6 +21,7 @@ from orchestr8.master.applications.inspection import Inspection, InspectionPlace
 from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_object, as_type
 from orchestr8.master.operations.requested import OperationFailed
 
 _CANNOT_INSPECT = "this needs a worker that is ready, and permission to create pods"
@@ -44,7 +47,7 @@ async def warn_about_unapplied_values(session: ReleaseSession) -> None:
     app = session.request.application
     with suppress(Orchestr8Error):  # the failure itself matters more
         live = await session.find("Deployment", app.name)
-        if live is not None and APPLICATION_LABEL in live["metadata"].get("labels", ()):
+        if live is not None and APPLICATION_LABEL in as_type(Deployment, live).metadata.labels:
             facts = await read_facts(session, app, live, None, ApplicationFacts().random)
             session.warn(*(unapplied_values(app, live, facts) if facts.sources else ()))
 
@@ -56,10 +59,8 @@ async def find_image_facts(session: ReleaseSession, app: DeployOptions, live: Do
     if loaded is not None and (details := loaded.metadata.annotations.get(DETAILS)):  # a build, whose name is unique
         is_same = live is not None and images.has_image(live, app.image)
         return None if is_same else ImageFacts.of_build(msgspec.json.decode(details, type=ImageDetails))
-    place, errors = (
-        InspectionPlace.like(live["spec"]["template"]["spec"] if live else {}, **images.inspection_spec(live)),
-        list[str](),
-    )
+    pod = codec.to_builtins(as_object(live).spec.template.spec) if live else {}
+    place, errors = InspectionPlace.like(pod, **images.inspection_spec(live)), list[str]()
     reason = REHEARSAL_IMPOSSIBLE if session.request.images else WORK_FAILED  # an update is then tried again
     for policy in images.pull_policies(app, live):
         request = Inspection(app.image, policy, place)

@@ -19,6 +19,7 @@ from orchestr8.applications.objects import Document
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.store.view import View
 
@@ -96,7 +97,7 @@ async def _create_pod(session: ReleaseSession, requests: list[Inspection], spec:
     exempt = RequesterApi(deps, session.identity, session.namespace, owner)
     for api, pod in zip((session, exempt), pods, strict=True):
         try:
-            return str((await api.write(session.owned(pod)))["metadata"]["name"])
+            return as_type(Pod, await api.write(session.owned(pod))).metadata.name
         except RequestRejected as error:
             if error.status != 403:
                 raise

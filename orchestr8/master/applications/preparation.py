@@ -23,11 +23,12 @@ from orchestr8.master.applications.holds import keep_running_image
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
+from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.rehearsal.procedure import rehearse, wants_rehearsal
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
-from orchestr8.master.applications.typed import as_object
+from orchestr8.master.applications.typed import as_object, as_type
 from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.applications.writing import PlanWriter
 from orchestr8.master.status.operation_checks import record_served
@@ -58,7 +59,9 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
         inputs = planner.inputs
         sites = ReleaseSites(session, planner.inputs.ingress)
         await sites.open(session, plan.hosts)
-    if checked.restored and any(GENERATED_FOR in each["metadata"].get("labels", ()) for each in plan.files):
+    if checked.restored and any(
+        GENERATED_FOR in as_object(checked.results[object_key(each)]).metadata.labels for each in plan.files
+    ):
         raise Conflict(
             "new passwords would not open the restored data: set the earlier SERVICE_* values, or restore both "
             f"with `orchestr8 rollback app/{session.name} -n {session.namespace}`, or for a deleted namespace with "
@@ -67,7 +70,7 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
     restarted = [each.key for each in plan.workloads if checked.changes_pods(each.key)]
     runs_command, stops_pods = await _check_command(session, checked)
     for key in restarted:
-        await rollout.wait_for_images(session, checked.results[key])
+        await rollout.wait_for_images(session, checked.workload(key))
     breaks_previous = False
     if (restarted or runs_command) and wants_rehearsal(session, checked, is_supported=planner.checks_updates):
         breaks_previous = await rehearse(session, checked, runs_command=runs_command, stops_pods=stops_pods)
@@ -120,14 +123,17 @@ async def _check_command(session: ReleaseSession, checked: CheckedPlan) -> tuple
         way = f"To run it: orchestr8 exec deploy/{key[1]} -n {session.namespace} -- COMMAND"
         session.run.print(NOTE, "Nothing has changed, so the release command is not run again.", way)
         return False, False
-    if (
-        before
-        and deployment["spec"]["strategy"]["type"] == "Recreate"
-        and writable_volumes(before["spec"]["template"]["spec"])
-    ):
+    if before and _needs_old_volumes(as_type(Deployment, before), checked.workload(key)):
         return True, True  # a dry run of the command could fail, because the old pod still counts against the quota
     await command.start_command(session, deployment, dry_run=True)
     return True, False
+
+
+def _needs_old_volumes(before: Deployment, planned: Workload) -> bool:
+    strategy = planned.spec.strategy if isinstance(planned, Deployment) else None
+    return bool(
+        strategy and strategy.type == "Recreate" and writable_volumes(codec.to_builtins(before.spec.template.spec))
+    )
 
 
 async def _previous_objects(session: ReleaseSession, checked: CheckedPlan) -> list[Document]:

@@ -17,12 +17,12 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.objects import DATABASE_LABEL
-from orchestr8.applications.objects import Document
-from orchestr8.applications.plan import ObjectKey, images_of, object_key
+from orchestr8.applications.plan import ObjectKey
 from orchestr8.applications.update import CLAIM
 from orchestr8.master.apiserver.deps import PlannedRestart
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.pods import (
+    Workload,
     find_loaded_image,
     find_workload,
     is_backing_off,
@@ -43,11 +43,11 @@ _RESTART_SECONDS = 30.0  # after that, the release may be the repair
 _SILENCE_SECONDS = 0.5  # how long a node that does not confirm its Service rules delays a release
 
 
-async def wait_for_images(session: ReleaseSession, workload: Document) -> None:
-    running = find_workload(session.view, session.namespace, object_key(workload))
+async def wait_for_images(session: ReleaseSession, workload: Workload) -> None:
+    running = find_workload(session.view, session.namespace, (workload.kind, workload.metadata.name))
     stopping = pods_of(session.view, running) if running is not None and _stops_first(workload) else ()
-    for name in images_of(workload):
-        await _wait_for_image(session, name, {each.spec.node_name or "" for each in stopping})
+    for container in workload.spec.template.spec.containers:
+        await _wait_for_image(session, container.image or "", {each.spec.node_name or "" for each in stopping})
 
 
 async def _wait_for_image(session: ReleaseSession, name: str, nodes: set[str]) -> None:
@@ -78,25 +78,25 @@ async def check_restart(session: ReleaseSession, checked: CheckedPlan, restarted
     for key, document in checked.results.items():
         if key[0] == CLAIM and key not in checked.plan.live:
             changed.append(codec.from_builtins(CLAIM, document))
-        elif key[0] == "Deployment" and key in restarted and _stops_first(document):
+        elif key in restarted and isinstance(planned := checked.workload(key), Deployment) and _stops_first(planned):
             running = session.view.get(Deployment, session.namespace, key[1])
             if running is not None and checked.action(key) != "recreate":
-                changed.append(replacing_all_pods(codec.from_builtins("Deployment", document)))
+                changed.append(replacing_all_pods(planned))
                 pods += pods_of(session.view, running)
     step = TransactionStep((), tuple(map(put, changed)))
     if pods:
         await session.deps.check_restart(session.deps, PlannedRestart(pods, session.run.requester, lambda view: step))
 
 
-def _stops_first(workload: Document) -> bool:
+def _stops_first(workload: Workload) -> bool:
     """Return False if an old pod serves until a new one does, or if no new one is wanted."""
-    replicas, rolling = workload["spec"].get("replicas", 1), workload["spec"].get("strategy", {}).get("rollingUpdate")
-    unavailable = (
-        rollout_bounds(replicas, rolling["maxSurge"], rolling["maxUnavailable"]).max_unavailable
-        if rolling
-        else replicas
-    )
-    return bool(0 < replicas <= unavailable)
+    if not isinstance(workload, Deployment):
+        return True
+    replicas = 1 if workload.spec.replicas is None else workload.spec.replicas
+    rolling = workload.spec.strategy.rolling_update if workload.spec.strategy else None
+    if rolling is None:
+        return replicas > 0
+    return 0 < replicas <= rollout_bounds(replicas, rolling.max_surge, rolling.max_unavailable).max_unavailable
 
 
 async def wait_for_held_requests(session: ReleaseSession, service: str) -> None:

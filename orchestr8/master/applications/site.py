@@ -6,6 +6,7 @@ import msgspec
 import trio
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import NOTE, TIMED_OUT, WORK_FAILED
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
@@ -18,6 +19,7 @@ from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import NAMESPACE, controller
 from orchestr8.master.ingress.host_route import host_report
@@ -57,7 +59,7 @@ class ReleaseSites:
     async def check(self, change: HostChange) -> None:
         """Raise Conflict unless the names are free, and as restricted as the present one."""
         ingress = await self._api.find("Ingress", self._ingress)
-        labels = ingress["metadata"].get("labels", {}) if ingress is not None else {}
+        labels = as_type(Ingress, ingress).metadata.labels if ingress is not None else {}
         ingress = ingress if labels.get(APPLICATION_LABEL) == self._ingress or PROJECT_LABEL in labels else None
         self.host, opened = main_host(change, ingress), opened_hosts(change, ingress)
         present = await read_host_report(self._api, main_host(HostChange(), ingress)) if opened else {}

@@ -5,12 +5,15 @@ from __future__ import annotations
 from typing import Literal, NamedTuple
 
 from orchestr8.api.apply.server_side import user_content
+from orchestr8.api.encoding import codec
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey, ReleasePlan, object_key
 from orchestr8.applications.update import check_not_deleted
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications.applying import apply_object, naming_object
+from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
@@ -31,7 +34,12 @@ class CheckedPlan(NamedTuple):
     def changes_pods(self, key: ObjectKey) -> bool:
         if self.action(key) in ("create", "recreate"):
             return True
-        return bool(self.results[key]["spec"]["template"] != self.plan.live[key]["spec"]["template"])
+        return bool(as_object(self.results[key]).spec.template != as_object(self.plan.live[key]).spec.template)
+
+    def workload(self, key: ObjectKey) -> Workload:
+        """The result for a replacement may be its manifest, which only the lenient reader accepts."""
+        workload: Workload = codec.from_builtins(key[0], self.results[key])
+        return workload
 
 
 async def dry_run(api: RequesterApi, plan: ReleasePlan, where: str) -> dict[ObjectKey, Document]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import abc
 from collections.abc import Collection, Iterable
 
+from orchestr8.api.encoding import codec
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.applications.hosts import HostChange, host_warnings
 from orchestr8.applications.objects import Document
 from orchestr8.applications.plan import ObjectKey, ReleasePlan, object_key
@@ -58,7 +60,8 @@ class Planner(abc.ABC):
 
     async def check(self, plan: ReleasePlan) -> CheckedPlan:
         """Guard the data, and send every change as a dry run."""
-        new = [each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live]
+        manifests = (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live)
+        new = [codec.from_builtins(CLAIM, each) for each in manifests]
         used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
         restored = await self._check_claims(new, used)
         results = await dry_run(self.api, plan, self.where)
@@ -88,6 +91,6 @@ class Planner(abc.ABC):
         """Return the effects that the user may not expect. ``checked`` are the plan's objects with their defaults."""
         return host_warnings(plan.hosts, plan.live.get(("Ingress", self.inputs.ingress)), plan.site)
 
-    async def _check_claims(self, new: list[Document], used: list[str]) -> dict[str, EarlierData]:
+    async def _check_claims(self, new: list[PersistentVolumeClaim], used: list[str]) -> dict[str, EarlierData]:
         choice = "refuse" if self.request.images else self.request.deleted_data  # nobody answers for an update
         return await check_claims(self.api, new, used, choice, self.inputs.versioned_databases)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from orchestr8.applications.objects import Document
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.applications.plan import ObjectKey
 from orchestr8.master.applications.claims import check_claims
 from orchestr8.master.applications.planners.project import ProjectPlanner
@@ -31,7 +31,7 @@ class ComposeUpPlanner(ProjectPlanner):
     def waiter(self, session: ReleaseSession, restarted: Collection[ObjectKey]) -> WorkloadWaiter:
         return WorkloadWaiter(session, self.stored_plan.workloads, restarted, tolerates_crashes=not self._is_moving)
 
-    async def _check_claims(self, new: list[Document], used: list[str]) -> dict[str, EarlierData]:
+    async def _check_claims(self, new: list[PersistentVolumeClaim], used: list[str]) -> dict[str, EarlierData]:
         """The claims of a move are unfinished copies until it has succeeded."""
         checked, versioned = () if self._is_moving else used, self.inputs.versioned_databases
         return await check_claims(self.api, new, checked, self.request.deleted_data, versioned, respects_discards=True)

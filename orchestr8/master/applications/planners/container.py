@@ -59,6 +59,7 @@ from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
 from orchestr8.master.applications.steps.migration import StopDeployment
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
 
 
@@ -200,7 +201,7 @@ class ContainerPlanner(Planner):
         for job in edit.cron_jobs:
             plan.site.append(follower_object(job, plan.main_deployment(), await find("CronJob", job.name)))
         for key in edit.removed_objects:
-            if (live := await find(*key)) and application_of(live["metadata"].get("labels", {})) == plan.main:
+            if (live := await find(*key)) and application_of(as_object(live).metadata.labels) == plan.main:
                 plan.leftovers.append(Removal.of(live))
 
     def warnings(self, plan: ReleasePlan, checked: list[Document]) -> list[str]:

@@ -19,6 +19,7 @@ from orchestr8.master.applications.planners.stored_plan import StoredPlanner
 from orchestr8.master.applications.planners.undo_schedules import project_undo_steps
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, UndoStep
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.application_members import ApplicationMembers
 
@@ -51,7 +52,7 @@ class ImageUpdatePlanner(StoredPlanner):
             new = with_update((kind == "Job" and last_applied(live)) or live, request.images)
             for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
                 facts = await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
-                if facts is not None and DATABASE_LABEL not in live["metadata"].get("labels", ()):
+                if facts is not None and DATABASE_LABEL not in as_object(live).metadata.labels:
                     _check_no_new_volume(session.namespace, new, image, facts.volumes)
                 new["metadata"]["annotations"] = annotations_of(new) | stamp | {CHANGE_CAUSE: request.change_cause}
             if added or name == main:

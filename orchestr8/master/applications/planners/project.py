@@ -48,6 +48,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, UndoStep
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
@@ -207,7 +208,7 @@ class ProjectPlanner(StoredPlanner):
             return live is not None and not is_outdated_job(workload, live)
         with naming_object(self.where, workload):
             merged = await apply_object(self.api, workload, live, dry_run=True)
-        return bool(merged["spec"]["template"] == live["spec"]["template"])
+        return bool(as_object(merged).spec.template == as_object(live).spec.template)
 
     async def _record_release(self, workload: Document, session: ReleaseSession | None) -> None:
         """Mark a new revision with its release and commit, by which a rollback finds those that belong together."""
@@ -250,7 +251,9 @@ async def _list_labelled(api: RequesterApi, kinds: Iterable[str], selector: str)
     """Return the objects that have no owner. A role for `compose up` need not include Ingresses."""
     may_list = api.may(Attributes("list", "networking.k8s.io", "ingresses", namespace=api.namespace))
     lists = [await api.list_objects(each, labelSelector=selector) for each in kinds if each != "Ingress" or may_list]
-    return {object_key(each): each for found in lists for each in found if not each["metadata"].get("ownerReferences")}
+    return {
+        object_key(each): each for found in lists for each in found if not as_object(each).metadata.owner_references
+    }
 
 
 def _without_shared_leftovers(api: RequesterApi, plan: ReleasePlan) -> ReleasePlan:

@@ -27,6 +27,7 @@ from orchestr8.compose.objects import BIND_SOURCE, label_value
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.site import read_host_report
+from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.volume_rules.matching import hostname_of, is_host_class
 from orchestr8.store.view import View
@@ -62,8 +63,8 @@ async def check_conversion(api: RequesterApi, conversion: ProjectConversion, liv
     """Make the checks that need no image."""
     for external in conversion.objects.externals:
         await _check_external(api, external)
-    pods = (each["spec"]["template"]["spec"] for key, each in live.items() if key[0] in WORKLOAD_KINDS)
-    for path in (volume.get("hostPath", {}).get("path") for each in pods for volume in each.get("volumes", ())):
+    pods = (as_object(each).spec.template.spec for key, each in live.items() if key[0] in WORKLOAD_KINDS)
+    for path in (volume.host_path.path for each in pods for volume in each.volumes if volume.host_path):
         if path in conversion.template.directories:
             raise Conflict(f"an empty volume would replace {path}: write that absolute path, or add `x-coolify: false`")
     own = {name for kind, name in live if kind == "Ingress"}

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.inspection import IF_PRESENT, ImageReport
 from orchestr8.api.operation import RESULT
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.images import digest_in
@@ -26,6 +27,7 @@ from orchestr8.master.applications.inspection import (
 )
 from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.applications.session import ReleaseSession
+from orchestr8.master.applications.typed import as_type
 from orchestr8.master.operations.requested import OperationFailed
 
 _PULL_HINT = "check the image's name and the pull secrets, or load it with `orchestr8 image load FILE`"
@@ -192,9 +194,9 @@ class ProjectImages:
 
 def describe_unsaved_data(service: str, container: LiveContainer, paths: Sequence[str]) -> tuple[str, str]:
     """Return the problem and its remedy."""
-    pod, data = container.pod["metadata"], f"keeps {', '.join(paths)}" if paths else "may keep data"
-    save = f"orchestr8 cp -n {pod['namespace']} {pod['name']}:{paths[0] if paths else 'PATH'} ./saved"
-    up = f"orchestr8 compose up --allow-data-loss {service} -n {pod['namespace']}"
+    pod, data = as_type(Pod, container.pod).metadata, f"keeps {', '.join(paths)}" if paths else "may keep data"
+    save = f"orchestr8 cp -n {pod.namespace} {pod.name}:{paths[0] if paths else 'PATH'} ./saved"
+    up = f"orchestr8 compose up --allow-data-loss {service} -n {pod.namespace}"
     return (
         f"{service} {data} in a VOLUME of its image, which has no claim and is deleted with the pod",
         f"save the data (`{save}`), run `{up}`, and restore it",
