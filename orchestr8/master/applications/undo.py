@@ -94,7 +94,6 @@ def describe_kept_options(session: ReleaseSession) -> str:
 async def _run_steps(session: ReleaseSession, steps: Iterable[UndoStep]) -> str:
     await stop_command(session)
     session.start_timeout(_UNDO_SECONDS)
-    session.run.progress.step("restoring the previous release")
     for step in steps:
         get_logger().debug("running a step of an undo", operation=session.run.operation.name, step=step.describe())
         if (outcome := await step.run(session)) is not None:

@@ -21,12 +21,15 @@ class PlanWriter:
 
     def __init__(self, session: ReleaseSession, plan: Callable[[], Awaitable[ReleasePlan]]) -> None:
         self._session, self._plan = session, plan
+        self._latest: ReleasePlan | None = None
         self.written: dict[ObjectKey, Document] = {}
 
     async def write(self, select: Callable[[ReleasePlan], Iterable[Document]]) -> None:
         """Write one part of the plan. A concurrent change causes a new plan."""
+        if self._latest is not None and all(object_key(each) in self.written for each in select(self._latest)):
+            return  # a new plan could only fail the release
         for remaining in reversed(range(WRITE_ATTEMPTS)):
-            plan = await self._plan()
+            plan = self._latest = await self._plan()
             try:
                 for each in select(plan):
                     if object_key(each) not in self.written:

@@ -32,6 +32,7 @@ from orchestr8.master.applications.steps.undo_objects import (
     StartPrevious,
 )
 from orchestr8.master.applications.steps.undo_outcomes import (
+    AnnounceUndo,
     Conclude,
     PrintHosts,
     ReportUntouched,
@@ -57,6 +58,7 @@ def container_undo_steps(app: DeployOptions, state: ReleaseState) -> Iterator[Un
         return  # the new version may still start
     if before is not None:
         yield StopIfReplaced(before, state.template)
+    yield AnnounceUndo()
     if is_written:
         yield from _remove_created(state, [key for key in state.created if app.edit and key[0] in FOLLOWER_KINDS])
         for each in _restored_objects(state):
@@ -78,6 +80,7 @@ def project_undo_steps(
     if _is_taken_over(state) or not has_served:
         return
     previous, replaced = _restored_objects(state), set(plan.replaced)
+    yield AnnounceUndo()
     if is_written:
         yield from _remove_created(state, [key for key in state.created if key in removable])
         for each in previous:

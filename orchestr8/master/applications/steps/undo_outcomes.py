@@ -53,6 +53,14 @@ class StopIfReplaced(UndoStep):
         return None
 
 
+class AnnounceUndo(UndoStep):
+    def describe(self) -> str:
+        return "announce the undo"
+
+    async def run(self, session: ReleaseSession) -> None:
+        session.run.progress.step("restoring the previous release")
+
+
 @dataclass(frozen=True)
 class PrintHosts(UndoStep):
     """Correct the release's announcement that it removes a host name."""

@@ -117,17 +117,18 @@ def test_every_schedule_resumes_at_every_stored_stage(record, schedule, stage):
     assert state.stage == stage and stored.with_progress(state) == stored
 
 
-START, GUARD = "start deployment/web", "stop if another client has changed deployment/web"
+START = "start deployment/web"
+BEGIN = ["stop if another client has changed deployment/web", "announce the undo"]
 RESTORE = ["restore deployment/web", "remove the added ports of service/web", "restore the host names of ingress/web"]
 
 
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"stage": ReleaseStage.COMMAND_STARTED}, [START, GUARD, "wait for the previous version"]),
-        ({"stops_pods": False}, [GUARD, "say whether the untouched version runs"]),
-        ({"stage": ReleaseStage.COMMAND_SUCCEEDED}, [GUARD, *RESTORE, "wait for the previous version"]),
-        ({"stage": ReleaseStage.COMMAND_SUCCEEDED, "was_available": False}, [START, GUARD, *RESTORE]),
+        ({"stage": ReleaseStage.COMMAND_STARTED}, [START, *BEGIN, "wait for the previous version"]),
+        ({"stops_pods": False}, [*BEGIN, "say whether the untouched version runs"]),
+        ({"stage": ReleaseStage.COMMAND_SUCCEEDED}, [*BEGIN, *RESTORE, "wait for the previous version"]),
+        ({"stage": ReleaseStage.COMMAND_SUCCEEDED, "was_available": False}, [START, *BEGIN, *RESTORE]),
         ({"stage": ReleaseStage.WRITTEN, "was_available": False}, [START]),
         ({"stage": ReleaseStage.WRITTEN, "previous": []}, []),
     ],
@@ -141,6 +142,7 @@ def test_undo_of_a_container(changes, expected):
 def test_undo_of_a_project_deletes_new_objects_before_it_brings_back_those_that_they_replaced():
     state = replace(PROJECT, stage=ReleaseStage.SNAPSHOTTED).to_state(project())
     assert described(project_undo_steps(APP, PLAN, state, PLAN.applied)) == [
+        "announce the undo",
         "delete deployment/cache, job/migrate",
         "create job/migrate again",
         "restore job/migrate",
