@@ -131,7 +131,13 @@ def rolled_back(workload: Document, revision: Revision) -> Document:
 
 def was_rolled_back(revision: Revision, revisions: Iterable[Revision]) -> bool:
     """Return whether the workload has gone from this revision back to an older one, or now runs an older one."""
-    older = (each for each in revisions if each.first_use < revision.first_use)
+    revisions = list(revisions)
+
+    def age(one: Revision) -> tuple[tuple[int, str], ...]:
+        """A rollback that keeps a later volume makes a new revision, which only its images show to be an old one."""
+        return min(each.first_use for each in revisions if each.images == one.images), one.first_use
+
+    older = (each for each in revisions if age(each) < age(revision))
     return any(each.is_current or revision.number + 1 in each.numbers for each in older)
 
 

@@ -92,7 +92,8 @@ class _Rewind:
             raise Conflict(plan.refusal)
         if parameters.token not in ("", plan.token):
             raise Conflict("the revisions or snapshots have changed, so nothing was rolled back: run the command again")
-        revisions = plan.moment.revisions
+        revisions, destinations = plan.moment.revisions, plan.data.destinations([*filter(None, plan.wanted.values())])
+        nodes = {each.claim: node for each in plan.data.items if needs_fetch(each, node := destinations[each.claim])}
         state = RewindState(
             to=plan.moment.data.point if revisions and plan.moment.data else parameters.to,
             keys=[*plan.wanted],
@@ -110,8 +111,9 @@ class _Rewind:
             database=plan.database,
             pauses_branch=plan.pauses_branch,
             remarks=plan.remarks,
-            is_fetching=not parameters.rolls_out,
-            nodes=plan.data.destinations([*filter(None, plan.wanted.values())]),
+            is_templates_only=bool(revisions),
+            is_fetching=bool(nodes),
+            nodes=nodes,
             point=run.deps.clock.now().strftime(POINT_FORMAT) if parameters.rolls_out else "",
         )
         await self._check(plan, state)
@@ -164,17 +166,18 @@ class _Rewind:
         state = self._state
         wanted = {each.key: each.body for each in await self._changes(self._api, resumed)}
 
-        async def document(kind: str, name: str) -> Document | None:
+        def document(kind: str, name: str) -> Document | None:
             stored = self._run.deps.store.view().stored(kind, self._namespace, name)
             live = msgspec.json.decode(stored.json) if stored else None
             return (live if kind == CLAIM else None) or wanted.get(Key(kind, self._namespace, name)) or live
 
-        servers = [await document(key.kind, key.name) for key in state.workloads if key.kind == "Deployment"]
+        servers = [document(key.kind, key.name) for key in state.workloads if key.kind == "Deployment"]
         by_claim = {found.claim: each for each in servers if each and (found := Database.of(each))}
-        for data in state.data:
-            node, claim = state.nodes[data.claim], await document(CLAIM, data.claim)
-            if claim and data.claim not in self._state.fetched and needs_fetch(data, node):
-                entry = await Fetch(self._run, data.claim).fetch(data, node, claim, by_claim.get(data.claim))
+        for data in (each for each in state.data if each.claim in state.nodes.keys() - state.fetched.keys()):
+            if claim := document(CLAIM, data.claim):
+                entry = await Fetch(self._run, data.claim).fetch(
+                    data, state.nodes[data.claim], claim, by_claim.get(data.claim)
+                )
                 await self._save(fetched=self._state.fetched | {data.claim: entry})
         await self._save(is_fetching=False)
 

@@ -14,8 +14,8 @@ class RewindState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The objects ``keys`` return to the time or point ``to``, or else to ``revisions``, or to another ``database``.
 
     ``revisions`` has the name of each workload's revision, because its number changes when it is used again. ``nodes``
-    and ``fetched`` have the destination and the prepared trash entry of each claim. ``done`` counts the finished items
-    of ``data``. ``had_data`` lists the claims that had a volume at the ``point``.
+    and ``fetched`` have the destination and the trash entry of each claim that is fetched first. ``done`` counts the
+    finished items of ``data``. ``had_data`` lists the claims that had a volume at the ``point``.
     """
 
     to: str
@@ -26,6 +26,7 @@ class RewindState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     scope: Scope | None = None
     revisions: list[tuple[Key, str]] | None = None
     database: Database | None = None
+    is_templates_only: bool = False  # its undo then needs no history either
     pauses_branch: bool = True
     remarks: list[str] = []
     is_fetching: bool = False

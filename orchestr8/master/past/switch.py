@@ -59,7 +59,7 @@ class DataSwitch:
         )
         # With this key, the default point takes account that the data no longer descends from the later points.
         note[RESTORES] = next((each.snapshot for each in state.data if each.snapshot), state.to)
-        if state.revisions is not None and state.database is None and not state.to[0].isdigit() and "/" not in state.to:
+        if state.is_templates_only:
             note[TEMPLATES_ONLY] = "yes"
         await self._snapshot(bound, point := now.strftime(POINT_FORMAT), note)
         return point

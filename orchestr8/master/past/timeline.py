@@ -198,7 +198,13 @@ def _restore_rows(
         str(subject.scope),
         *(f"{kind}/{each}" for each in databases for kind in (DATABASE, "deployment")),
     }
-    for each in operations_in(api.view, api.namespace):
+    operations = operations_in(api.view, api.namespace)
+    undone = [
+        each.status
+        for each in operations
+        if each.spec.type == REWIND and each.is_finished and each.status.result is None
+    ]
+    for each in operations:
         if (
             each.spec.type == REWIND
             and each.spec.target in names
@@ -214,6 +220,12 @@ def _restore_rows(
     rows = []
     for point, scope in scopes.items():
         time = dt.datetime.strptime(point, POINT_FORMAT).replace(tzinfo=dt.UTC)
+        second = time.replace(microsecond=0)
+        if (
+            any(e.started_at and e.updated_at and e.started_at <= second <= e.updated_at for e in undone)
+            and point not in authors
+        ):
+            continue  # that rewind failed or was cancelled, and has put the data back
         is_own = scope == subject.scope or scope.kind == DATABASE
         text = f"database {scope.name} was restored" if scope.kind == DATABASE else f"{scope} went back with its data"
         rows.append(
@@ -225,12 +237,11 @@ def _restore_rows(
                 authors.get(point, ""),
             )
         )
+    rewinds = list(rows)
     for version in (
         each for each in stored if each.snapshot is None and each.entry and each.entry.origin.reason == REPLACED
     ):
-        if version.entry and not any(
-            dt.timedelta() <= version.at - each.time <= _OPERATION_MAX for each in rows[: len(scopes)]
-        ):
+        if version.entry and not any(dt.timedelta() <= version.at - each.time <= _OPERATION_MAX for each in rewinds):
             to = (version.at - dt.timedelta(seconds=1)).isoformat()
             rows.append(TimelineEntry(version.at, RESTORE, f"claim {version.entry.origin.claim} was restored", to))
     oldest = api.deps.clock.now() - dt.timedelta(seconds=REWIND_SECONDS)

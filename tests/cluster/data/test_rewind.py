@@ -73,6 +73,7 @@ def test_destroyed_application_returns_and_a_rewind_is_undone(cluster: Cluster, 
 
     output = " ".join(run(f"rollback app/shop --at {at} --yes").split())
     assert "PostgreSQL's archive" in output and read_data() == ("{1}", "good")
+    assert "replaying the WAL of database db" in output.partition("stopping the pods")[0] and "in advance" not in output
     run(re.search(r"To undo this rewind: orchestr8 (.*? rewind-\S+)", output)[1] + " --yes")
     assert read_data() == ("{1,2}", "later")
 

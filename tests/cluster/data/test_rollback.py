@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import postgres
@@ -45,8 +47,8 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     query("insert into users values ('bob')")
 
     command = ["rollback", "deploy/app", "-n", space.name, "--with-data"]
-    refusal = cluster.cli(*command, "--yes", check=False)
-    assert "pvc/data is left as it is, because deployment/db also uses it" in refusal
+    with pytest.raises(AssertionError, match="pvc/data is left as it is, because deployment/db also uses it"):
+        cluster.cli(*command, "--yes")
     command += ["--include", "pvc/data"]
     plan = cluster.cli(*command, check=False)  # there is no terminal, so this only shows the plan
     assert "Claim data is restored from a snapshot. Its writes since" in plan

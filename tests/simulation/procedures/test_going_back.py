@@ -91,10 +91,13 @@ async def test_site_serves_while_the_backup_is_fetched(shop, autojump_clock):
 
 
 async def test_cancellation_during_an_outage_of_the_target_stops_nothing(shop, monkeypatch, autojump_clock):
+    async def hang(*_, **__):
+        await trio.sleep_forever()
+
     async with shop(LOCAL) as cluster:
         at = await back_up_and_release(cluster)
         pods = names(cluster.pods("shop-"))
-        monkeypatch.setattr(storage._Restic, "restore", lambda *_, **__: trio.sleep_forever())
+        monkeypatch.setattr(storage._Restic, "restore", hang)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(cluster.attempt, f"rollback app/shop --at {at} --yes")
             await trio.sleep(60)
@@ -149,9 +152,7 @@ async def test_shared_secret_goes_back_only_if_it_is_included(shop, autojump_clo
         output = await cluster.run(f"rollback app/shop --at {at} --yes")
         assert "secret/mail is left as it is, because app/blog also uses it" in output and "only in part" in output
         assert await host() == second != first
-        assert "does not use secret/other" in await cluster.fail(
-            f"rollback app/shop --at {at} --include secret/other", 2
-        )
+        assert "does not use secret/other" in await cluster.fail(f"rollback app/shop --at {at} --include secret/other")
         output = await cluster.run(f"rollback app/shop --at {at} --yes --include secret/mail")
         assert await host() == first
         await cluster.run(undo_command(output))

@@ -22,7 +22,7 @@ from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.options.times import AT_HELP, parse_time
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
-from orchestr8.cli.transport.cluster import Cluster, duration_seconds
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.errors import NotFound
 
 
@@ -80,6 +80,11 @@ def rollback(
         return
     interactive = not with_data and point is None and not to_revision
     has_timeline = is_app and interactive and print_timeline(cluster, items[0])
+    if has_timeline and _is_deleted(cluster, items[0]):
+        hint = f"orchestr8 revert app/{items[0].name} -n {cluster.namespace}  # or choose a time with --at"
+        if options["dry_run"]:
+            return
+        raise Failure(f"nothing was changed, because app/{items[0].name} was deleted", hint, NOT_FOUND)
     if has_timeline and not (options["dry_run"] or options["yes"] or has_terminal()):
         hint = "without a terminal, add --yes for the last healthy release, or choose with --at or --to-revision"
         raise Failure("nothing was changed because no time or revision was specified", hint, 2)
@@ -88,8 +93,16 @@ def rollback(
         undo_rollouts(
             cluster, what, SelectionOptions(), is_kubectl_form=False, lists_revisions=not has_timeline, **options
         )
-    except NotFound as error:  # the application was deleted, or has had only one release
+    except NotFound as error:  # the application has had only one release
         if not has_timeline:
             raise
         if not options["dry_run"]:
             raise Failure(f"nothing was changed: {error.message}", "choose a time with --at", NOT_FOUND) from error
+
+
+def _is_deleted(cluster: Cluster, item: ResourceRef) -> bool:
+    try:
+        cluster.get(item)
+    except NotFound:
+        return True
+    return False

@@ -15,7 +15,7 @@ from orchestr8.cli.objects.inspect.history_requests import (
     request_history,
     warn_if_incomplete,
 )
-from orchestr8.cli.objects.operations.rewind import RewindRequest, rewind, target_of
+from orchestr8.cli.objects.operations.rewind import RewindRequest, include_option, rewind, target_of
 from orchestr8.cli.objects.workloads.applications import hint_at_namespaces
 from orchestr8.cli.options.arguments import F, yes_option
 from orchestr8.cli.options.cluster import with_cluster
@@ -172,10 +172,17 @@ To roll back only a workload's pod template, use `orchestr8 rollout undo`. Its r
 @click.option("--to-revision", type=click.IntRange(1), metavar="N", help="Restore this revision.")
 @click.option("--before", type=click.IntRange(1), metavar="N", help="Restore the state just before this revision.")
 @click.option("--dry-run", is_flag=True, help="Show the diff without changing anything.")
+@include_option
 @yes_option
 @with_cluster
 def revert(
-    cluster: Cluster, what: tuple[str, ...], to_revision: int | None, before: int | None, dry_run: bool, yes: bool
+    cluster: Cluster,
+    what: tuple[str, ...],
+    to_revision: int | None,
+    before: int | None,
+    include: tuple[str, ...],
+    dry_run: bool,
+    yes: bool,
 ) -> None:
     """Restore any object from its history, even a deleted one.
 
@@ -190,7 +197,10 @@ def revert(
     plan = request_history(cluster, "history/revert", item, **choice)
     if deleted_at := plan.get("rewindTo"):  # a deleted application returns as a whole, with its present data
         rewind(
-            cluster, RewindRequest(cluster.namespace, target_of(item), deleted_at, data=False), dry_run=dry_run, yes=yes
+            cluster,
+            RewindRequest(cluster.namespace, target_of(item), deleted_at, False, include),
+            dry_run=dry_run,
+            yes=yes,
         )
         return
     for step in plan["steps"]:
