@@ -39,7 +39,7 @@ def run(data: bytes) -> None:
     assert _BASE.at <= archive.newest_point(_BASE).at <= _NOW
     history = DataHistory([archive], _NOW)
     edges = [edge for each in history.ranges() for edge in each]
-    assert edges == sorted(edges) and all(history.choose(each).is_exact for each in edges)
+    assert edges == sorted(edges) and all(history.replay_until(each) for each in edges)
     assert edges or data not in _SEEDS
 
 

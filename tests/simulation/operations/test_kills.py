@@ -12,7 +12,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM
-from tests.support.volumes.operated import CLAIM, ROLLBACK, VOLUME, operated_app
+from tests.support.volumes.operated import CLAIM, VOLUME, operated_app
 
 OUTAGE_SECONDS = {"leader": 2, "leader and client": 40, "worker": 3, "worker for long": 200}
 SAMPLED = ("leader", "worker for long")  # at every third step; they differ from the others in the length of the outage
@@ -41,7 +41,7 @@ async def move(world, **to):
 
 async def rollback(world):
     await world.migrate()
-    return ROLLBACK, {"revision": 0, "token": (await world.request("GET", ROLLBACK))["token"]}
+    return await world.confirmed_rewind()
 
 
 def lose_data(world):

@@ -47,7 +47,7 @@ from tests.support.volumes import objects
 from tests.support.volumes.protectable import CLASSES, node
 
 CLAIM = "/orchestr8/v1/volumes/default/data"
-ROLLBACK = "/orchestr8/v1/rollback/default/deployments/app"
+REWIND = "/orchestr8/v1/rewind/default/deployment/app"
 OPERATIONS = "/apis/ops.orchestr8.io/v1/namespaces/default/operations"
 VOLUME = "pvc-1"
 _CONTROLLERS = ("deployment-controller", "replicaset-controller", "volume-protection-controller")
@@ -240,6 +240,10 @@ class OperatedApp(HistoryApi):
     async def post(self, path, body, **how):
         """Return the last line of a response."""
         return json.loads((await self.call("POST", path, body, **how)).body.splitlines()[-1])
+
+    async def confirmed_rewind(self, path=REWIND, **how):
+        """Return the request for a rollback with data, after the user has confirmed its plan."""
+        return path, {"to": "previous", "token": (await self.request("GET", f"{path}?to=previous", **how))["token"]}
 
     async def until(self, holds, seconds=600):
         with trio.fail_after(seconds):

@@ -83,7 +83,7 @@ def next_second() -> dt.datetime:
 @pytest.mark.parametrize("version", [OLD_POSTGRES, NEW_POSTGRES])
 async def test_every_branch_is_restored_to_the_second(version: int, tmp_path: Path, monkeypatch) -> None:
     async def restore(at: dt.datetime) -> None:
-        await server.node.restore(DataHistory([await server.archive(base)], at).choose(at).backup)
+        await server.node.restore(DataHistory([await server.archive(base)], at).replay_until(at).backup)
 
     monkeypatch.setenv("PATH", f"{RESTIC.parent}:{os.environ['PATH']}")
     server = Server(Image(f"postgres:{version}", new_volume(tmp_path)), tmp_path)

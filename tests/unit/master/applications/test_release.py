@@ -14,7 +14,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.images.inspection import ImageReport
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import Service
-from orchestr8.api.operation import NOTE, POD_LOG, RELEASE, ROLLBACK, WARNING
+from orchestr8.api.operation import NOTE, POD_LOG, RELEASE, REWIND, WARNING
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import rollback_patch
@@ -26,13 +26,14 @@ from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.network.request_holds import expects_pod
 from orchestr8.master.explain.applications import explain_application
 from orchestr8.master.operations import route as operations_route
+from orchestr8.master.past import route as rewind_route
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.storage.restore_points import notes
-from orchestr8.master.storage.rollback import route as rollback_route
 from tests.support.history.cluster import DEPLOYMENTS, MERGE, deployment
 from tests.support.volumes.operated import API_CONTROLLERS, OPERATIONS, OperatedApp
 
-SHOP, WITH_DATA = f"{DEPLOYMENTS}/shop", "/orchestr8/v1/rollback/default/deployments/shop"
+SHOP, REWIND_SHOP = f"{DEPLOYMENTS}/shop", "/orchestr8/v1/rewind/default/deployment/shop"
+WITH_DATA = f"{REWIND_SHOP}?to=previous"
 STRATEGIC = "application/strategic-merge-patch+json"
 VOLUME = {"volume": {"path": "/data", "storageClass": "disk"}}
 
@@ -44,7 +45,7 @@ class ReleasedShop(OperatedApp):
         super().__init__(nursery)
         self.held = set()
         self.serve(
-            **{"app-releases": route.answer, "operations": operations_route.answer, "rollback": rollback_route.answer}
+            **{"app-releases": route.answer, "operations": operations_route.answer, "rewind": rewind_route.answer}
         )
 
     async def _run_pods(self):
@@ -194,16 +195,16 @@ async def test_release_waits_for_a_rollback_with_data(world, autojump_clock):
     await world.release("shop:2")
     phases = set()
     await world.request(
-        "POST", OPERATIONS, {"metadata": {"name": "back"}, "spec": {"type": ROLLBACK, "target": "deployment/shop"}}
+        "POST", OPERATIONS, {"metadata": {"name": "back"}, "spec": {"type": REWIND, "target": "deployment/shop"}}
     )
     await world.until(
-        lambda: any(each.spec.type == ROLLBACK and each.status.committed for each in world.operations), 20
+        lambda: any(each.spec.type == REWIND and each.status.committed for each in world.operations), 20
     )
     world.on_step = lambda: phases.add(
         frozenset(each.spec.type for each in world.operations if each.status.committed and not each.is_finished)
     )
     assert "result" in (await world.release("shop:3"))[-1] and world.container()[0] == "shop:3"
-    assert {ROLLBACK} in phases and {ROLLBACK, RELEASE} not in phases
+    assert {REWIND} in phases and {REWIND, RELEASE} not in phases
     assert {each.status.phase for each in world.operations} == {"Succeeded"}
 
 
@@ -348,8 +349,8 @@ async def test_worker_has_left_the_newer_image_when_the_restored_data_is_unlocke
     await world.release("shop:1")
     await world.add_worker()
     await migrated(world, "shop:2", env={"COLOR": "red"})
-    body = {"revision": 0, "token": (await world.request("GET", WITH_DATA))["token"]}
-    lines = [json.loads(each) for each in (await world.call("POST", WITH_DATA, body)).body.splitlines()]
+    response = await world.call("POST", *await world.confirmed_rewind(REWIND_SHOP))
+    lines = [json.loads(each) for each in response.body.splitlines()]
     assert "result" in lines[-1] and "-e COLOR" in printed(lines, WARNING)[0]
     assert "shop:2" not in {each.spec.containers[0].image for each in world.store.view().list(Pod)}
     assert world.shop.metadata.annotations[RELEASE_COMMAND] == "migrate"

@@ -24,7 +24,7 @@ from orchestr8.store.command import Txn
 from tests import ROOT
 from tests.support.history.cluster import BOB, MERGE, VIEWER
 from tests.support.problems.operator import Operator
-from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, ROLLBACK, OperatedApp
+from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, OperatedApp
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces"
 LATEST = {"source": "latest"}
@@ -248,7 +248,7 @@ async def test_operation_without_a_seal_is_not_trusted(world, autojump_clock):
     assert world.operations[1].status.phase == "Failed" and world.data[0] == "original"
 
 
-@pytest.mark.parametrize("type_", ["Restore", "Rollback"])
+@pytest.mark.parametrize("type_", ["Restore", "Rewind"])
 async def test_restored_state_does_not_replay_an_operation(world, autojump_clock, type_):
     await world.migrate()
     document = manifest(**LATEST) if type_ == "Restore" else manifest(type_, "deployment/app")
@@ -285,7 +285,7 @@ async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autoju
 async def test_rollback_that_release_961f5a10_left_locked_is_settled(world, autojump_clock, is_template_set):
     await world.migrate()
     migrated = world.data
-    await world.request("POST", OPERATIONS, manifest("Rollback", "deployment/app"))
+    await world.request("POST", OPERATIONS, manifest("Rewind", "deployment/app"))
     await stop_leader_after_commit(world)
     world.remove(STORED_KIND, "default", "mine")
     world.annotate(world.volume, locked_by_release(world, "rollback-of-deployment/app-x7k2p"))
@@ -353,7 +353,7 @@ async def test_operation_does_only_what_its_requester_may(world, autojump_clock,
         "earlier trash": manifest(source=world.trash_entry(("secret",), namespace_uid="earlier")),
         "node": manifest(source="b1", node="w2"),
         "move": manifest("Move", node="w2", stopPods=True),
-        "rollback": manifest("Rollback", "deployment/app"),
+        "rollback": manifest("Rewind", "deployment/app"),
         "backup command": manifest("Backup"),
     }[case]
     await world.request("POST", OPERATIONS, document, who=BOB)
@@ -379,8 +379,7 @@ async def test_claim_with_a_forged_status_does_not_reach_the_volume_of_another(w
 async def test_rollback_is_recorded_in_the_name_of_its_requester(world, autojump_clock):
     await world.migrate()
     await world.grant("bob", "edit", "default")
-    token = (await world.request("GET", ROLLBACK, who=BOB))["token"]
-    assert "result" in await world.post(ROLLBACK, {"revision": 0, "token": token}, who=BOB)
+    assert "result" in await world.post(*await world.confirmed_rewind(who=BOB), who=BOB)
     authors = {each.author for each in world.store._local.since(0) if each.key.kind == "Deployment"}
     assert any("bob" in each for each in authors)
 

@@ -14,12 +14,10 @@ from orchestr8.errors import Invalid
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import requested_by, sealed
 from orchestr8.master.clones.request import CLONE, CloneParameters
-from orchestr8.master.databases.restore import DatabaseRestoreRequest
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operation_types import OPERATION_TYPES
 from orchestr8.master.operations.objects import status_step
 from orchestr8.master.operations.output import with_lines
-from orchestr8.master.past.plan import RewindParameters
 from orchestr8.master.state.batches import put, transaction
 from orchestr8.store.command import Txn
 from tests.support.history.cluster import MERGE
@@ -29,8 +27,6 @@ LONG = "x" * 600_000
 PARAMETERS = api.PARAMETERS | {
     api.RELEASE: api.ReleaseParameters,
     api.DATABASE_UPGRADE: UpgradeParameters,
-    api.DATABASE_RESTORE: DatabaseRestoreRequest,
-    api.REWIND: RewindParameters,
     api.WATCH: api.ReleaseParameters,
     DRAIN: DrainParameters,
     CLONE: CloneParameters,

@@ -7,7 +7,7 @@ import datetime as dt
 import pytest
 
 from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, ServerRun, WalBase, WalUpload
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.errors import Conflict
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory, count_needed_backups
 
 DAY = 86_400
@@ -27,7 +27,7 @@ def upload(at: int, first: int, last: int, *runs: tuple, parent: str = "", repla
 
 
 def chosen(at: int, *archives: ClaimArchive) -> str:
-    backup = DataHistory(archives, time(1_000)).choose(time(at)).backup
+    backup = DataHistory(archives, time(1_000)).replay_until(time(at)).backup
     return " ".join([backup.id, *(backup.replay.uploads if backup.replay else ())])
 
 
@@ -45,8 +45,8 @@ def test_backup_of_an_abandoned_branch_is_no_base_after_a_rollback():
 def test_time_in_a_gap_is_refused_with_the_nearest_ones_in_its_zone(later):
     history = DataHistory([ClaimArchive("db", [base(10, 1), base(60, 5)], [upload(20, 1, 2), later])], time(100))
     with pytest.raises(Conflict, match=r"--at '1970-01-01 02:00:20\+02:00' or --at '1970-01-01 02:01:01\+02:00'"):
-        history.choose(time(40).astimezone(dt.timezone(dt.timedelta(hours=2))))
-    assert history.choose(time(20)).is_exact and history.choose(time(61)).is_exact
+        history.replay_until(time(40).astimezone(dt.timezone(dt.timedelta(hours=2))))
+    assert history.replay_until(time(20)).is_exact and history.replay_until(time(61)).is_exact
 
 
 def test_idle_time_counts_only_if_the_volume_confirms_it():
@@ -65,13 +65,15 @@ def test_each_time_belongs_to_the_major_version_that_ran():
     old = ClaimArchive("db-postgres17", [base(10, 1)], [upload(20, 1, 1, (1, 20, True))])
     new = ClaimArchive("db-postgres18", [base(45, 7, run=40)], [upload(60, 7, 7, (40, 60))])
     assert [chosen(each, new, old) for each in (39, 46)] == ["b10 u20", "b45 u60"]
+    history = DataHistory([new, old], time(1_000))
+    assert [history.claim_at(time(each)) for each in (39, 46)] == ["db-postgres17", "db-postgres18"]
 
 
-def test_without_an_archive_the_nearest_earlier_copy_is_used():
-    copies = [BackupRecord(id="backup", at=time(10)), BackupRecord(id="snapshot", at=time(20), snapshot_of="pv")]
-    assert [chosen(each, ClaimArchive("db", copies)) for each in (20, 21)] == ["backup", "snapshot"]
-    with pytest.raises(NotFound, match="earliest possible time is '1970-01-01 00:00:11"):
-        chosen(10, ClaimArchive("db", copies))
+def test_without_an_archive_the_nearest_earlier_backup_names_the_major_version():
+    old = ClaimArchive("db-postgres17", [BackupRecord(id="old", at=time(10))])
+    history = DataHistory([ClaimArchive("db-postgres18", [BackupRecord(id="new", at=time(20))]), old], time(100))
+    assert history.replay_until(time(20)) is None
+    assert [history.claim_at(time(each))[-2:] for each in (10, 20, 21)] == ["18", "17", "18"]
 
 
 def test_uploads_stay_from_the_last_base_before_seven_days():
