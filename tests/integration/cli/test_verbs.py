@@ -339,7 +339,8 @@ def test_rollout_past_its_deadline_fails_and_suggests_why(cli, api):
 
 def without_records(api, workload):
     """Answer as a master that has no restore point and no failed revision of the workload."""
-    api.canned["GET", f"/orchestr8/v1/restore-points/default/{workload}"] = (200, {"points": [], "problems": {}})
+    timeline = f"/orchestr8/v1/rewind/default/{workload.replace('s/', '/')}"
+    api.canned["GET", timeline] = (200, {"entries": [], "warnings": []})
     api.canned["GET", f"/orchestr8/v1/revisions/default/{workload}"] = (200, {"revisions": [], "neverServed": []})
 
 

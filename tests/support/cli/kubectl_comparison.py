@@ -114,7 +114,8 @@ def difference(theirs: State, ours: State) -> str:
 @asynccontextmanager
 async def both(directory: Path) -> AsyncIterator[BothPrograms]:
     theirs, ours = Api(), Api()
-    revisions = partial(workload_revisions.answer, History(ours.store, ours.deps.clock, None))
+    object.__setattr__(ours.deps, "history", history := History(ours.store, ours.deps.clock, None))
+    revisions = partial(workload_revisions.answer, history)
     object.__setattr__(ours.deps, "routes", {**ours.deps.routes, "revisions": revisions})
     for name in ("theirs", "ours"):
         (directory / name).mkdir()

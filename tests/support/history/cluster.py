@@ -37,6 +37,7 @@ class HistoryApi(Api):
         commit, clock = self.store._commit, self.deps.clock
         self.store._commit = lambda txn: commit(msgspec.structs.replace(txn, unix_millis=clock.unix_millis()))
         self.history = History(self.store, clock, None)
+        self.deps = dataclasses.replace(self.deps, history=self.history)
         self.serve(history=functools.partial(route.answer, self.history, survey_trash))
 
     def serve(self, **routes):

@@ -183,12 +183,18 @@ class OperatedApp(HistoryApi):
         self.store.put(Secret(metadata=ObjectMeta(name=KEY_NAME, namespace="kube-system"), data=key))
         self.store.put(ConfigMap(metadata=ObjectMeta(name=TARGET_KEY.name, namespace="kube-system"), data=target))
         claim = with_metadata(objects.claim(of="disk"), uid="1", annotations={ENABLED: "false"})
+        for each in (*CLASSES.values(), node("w1"), node("w2")):
+            self.store.put(each)
+        self.provision(claim, uid="2")
+
+    def provision(self, claim, uid="3"):
+        now = self.deps.clock.now()
         volume = bound_volume(provision_local_volume(claim, CLASSES["disk"], node("w1")), claim, now)
         annotations = volume.metadata.annotations | {storage.DIRECTORY_CREATED: "yes"}
-        volume = with_metadata(volume, uid="2", annotations=annotations, creation_timestamp=now - dt.timedelta(hours=1))
-        for each in (*CLASSES.values(), node("w1"), node("w2"), volume, bound_claim(claim, volume)):
+        volume = with_metadata(volume, uid=uid, annotations=annotations, creation_timestamp=now - dt.timedelta(hours=1))
+        for each in (volume, bound_claim(claim, volume)):
             self.store.put(each)
-        self.nodes.data["w1", VOLUME] = ("original",)
+        self.nodes.data["w1", volume.metadata.name] = ("original",)
 
     async def start(self, more_controllers=()):
         deps, wanted = self.deps, (*_CONTROLLERS, *more_controllers)

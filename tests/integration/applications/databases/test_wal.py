@@ -12,6 +12,7 @@ import msgspec
 import pytest
 import trio
 
+from orchestr8.applications.databases.postgres_scripts import RECOVER_POSTGRES
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     Repository,
@@ -120,3 +121,43 @@ async def test_every_branch_is_restored_to_the_second(version: int, tmp_path: Pa
     assert server.container.output(f'{server.image.engine.check}psql -XAt -U postgres app -c "{rows}"').endswith(
         "123456"
     )
+
+
+@pytest.mark.parametrize("version", [OLD_POSTGRES, NEW_POSTGRES])
+async def test_replay_in_advance_gives_the_same_rows_and_the_archive_continues(
+    version: int, tmp_path: Path, monkeypatch
+) -> None:
+    async def restore(at: dt.datetime) -> None:
+        await server.node.restore(DataHistory([await server.archive(base)], at).replay_until(at).backup)
+
+    async def rows_at(at: dt.datetime) -> str:
+        await restore(at)
+        async with server.serving():
+            return server.sql(rows)
+
+    monkeypatch.setenv("PATH", f"{RESTIC.parent}:{os.environ['PATH']}")
+    server = Server(Image(f"postgres:{version}", new_volume(tmp_path)), tmp_path)
+    rows, switch = "select string_agg(n::text, '' order by n) from t", "select pg_switch_wal();"
+    async with server.serving():
+        server.sql("create table t (n int); insert into t values (1)")
+        await server.upload()
+        base = await server.back_up()
+        server.sql(f"insert into t values (2); {switch} insert into t values (3); {switch} insert into t values (4)")
+        wanted = next_second()
+        server.sql("insert into t values (9)")
+        abandoned = next_second()
+    ordinary = await rows_at(wanted)
+
+    await restore(wanted)
+    await server.attach()
+    server.container.output(RECOVER_POSTGRES)
+    assert "shut down" in server.container.output('pg_controldata "$PGDATA"'), "the server would have to replay"
+    async with server.serving():
+        assert server.sql(rows) == ordinary == "1234"
+        server.sql(f"insert into t values (5); {switch} insert into t values (6)")
+        continued = next_second()
+        server.sql("insert into t values (7)")
+
+    ((start, end),) = DataHistory([await server.archive(base)], continued).ranges()
+    assert start <= wanted and continued <= end
+    assert [await rows_at(each) for each in (continued, abandoned)] == ["123456", "12349"]

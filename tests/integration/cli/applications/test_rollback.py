@@ -5,13 +5,20 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.cli.applications.rollouts import revision_picker
+from orchestr8.cli.objects.operations import rewind
 from tests.support.cli.kubectl_comparison import both, left_by
 from tests.support.cli.rollback import with_revisions
+from tests.support.operations import running_requests
+
+
+def open_terminal(monkeypatch):
+    for module in (revision_picker, rewind):
+        monkeypatch.setattr(module, "has_terminal", lambda: True)
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
 async def test_rollback_has_the_same_effect_as_kubectl(tmp_path, kind):
-    async with both(tmp_path) as two:
+    async with both(tmp_path) as two, running_requests(two.ours.deps):
         for api in (two.theirs, two.ours):
             await with_revisions(api, kind, "web:1", "web:2", "web:3")
         await two.kubectl("rollout", "undo", f"{kind}/web", "--to-revision=1")
@@ -21,7 +28,7 @@ async def test_rollback_has_the_same_effect_as_kubectl(tmp_path, kind):
 
 
 async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch):
-    async with both(tmp_path) as two:
+    async with both(tmp_path) as two, running_requests(two.ours.deps):
         await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
         before = left_by(two.ours)
         script = await two.cli("rollback", "deploy/web")
@@ -29,7 +36,7 @@ async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch)
         assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
         assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
         assert "available revisions: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
-        monkeypatch.setattr(revision_picker, "has_terminal", lambda: True)
+        open_terminal(monkeypatch)
         assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
         assert left_by(two.ours) == before
         asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the current revision cannot be chosen
@@ -37,7 +44,7 @@ async def test_nothing_changes_until_a_revision_is_chosen(tmp_path, monkeypatch)
 
 
 async def test_rollout_undo_prompts_only_when_interactive(tmp_path, monkeypatch):
-    async with both(tmp_path) as two:
+    async with both(tmp_path) as two, running_requests(two.ours.deps):
         await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
         before = left_by(two.ours)
         script = await two.cli("rollout", "undo", "deploy/web", "--interactive")
@@ -47,7 +54,7 @@ async def test_rollout_undo_prompts_only_when_interactive(tmp_path, monkeypatch)
             dry_run = await two.cli("rollout", "undo", "deploy/web", flag, "--wait")
             assert dry_run.exit_code == 0 and "-  - image: web:3\n+  - image: web:2" in dry_run.stdout
         assert left_by(two.ours) == before
-        monkeypatch.setattr(revision_picker, "has_terminal", lambda: True)
+        open_terminal(monkeypatch)
         chosen = await two.cli("rollout", "undo", "deploy/web", "-i", stdin="1\ny\n")
         assert "rolled back to revision 1" in chosen.stdout
         plain = await two.cli("rollout", "undo", "deploy/web", "--dry-run=none")
@@ -55,14 +62,14 @@ async def test_rollout_undo_prompts_only_when_interactive(tmp_path, monkeypatch)
 
 
 async def test_rollout_undo_can_wait_for_the_rollout(tmp_path):
-    async with both(tmp_path) as two:
+    async with both(tmp_path) as two, running_requests(two.ours.deps):
         await with_revisions(two.ours, "Deployment", "web:1", "web:2")
         result = await two.cli("rollout", "undo", "deploy/web", "--wait", "--timeout=0")  # no controller is running
         assert result.exit_code == 7 and "rolled back to revision 1" in result.stdout
 
 
 async def test_yes_takes_the_revision_that_a_dry_run_shows(tmp_path):
-    async with both(tmp_path) as two:
+    async with both(tmp_path) as two, running_requests(two.ours.deps):
         await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
         before = left_by(two.ours)
         dry_run = await two.cli("rollback", "deploy/web", "--dry-run", "--yes")

@@ -16,6 +16,7 @@ from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, POD_LOG, RELEASE, REWIND, WARNING
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import rollback_patch
 from orchestr8.applications.followers import FOLLOWS, derived_template
@@ -88,6 +89,12 @@ class ReleasedShop(OperatedApp):
         body["source"] = {"image": image}
         response = await self.call("POST", "/orchestr8/v1/app-releases/default", body | {"timeoutSeconds": 20})
         return [json.loads(each) for each in response.body.splitlines()]
+
+    async def release_with_data(self, image):
+        """Release the shop with a claim, and play its provisioner."""
+        await self.release(image, **VOLUME)
+        (claim,) = (each for each in self.store.view().list(PersistentVolumeClaim) if each.metadata.name != "data")
+        self.provision(claim)
 
     async def start_release(self, *arguments, **application):
         """Return a function that waits for the lines of the response."""
@@ -191,7 +198,7 @@ async def test_master_refuses_a_rollback_during_a_release(world, autojump_clock)
 
 
 async def test_release_waits_for_a_rollback_with_data(world, autojump_clock):
-    await world.release("shop:1")
+    await world.release_with_data("shop:1")
     await world.release("shop:2")
     phases = set()
     await world.request(
@@ -252,7 +259,7 @@ async def test_failure_marks_its_revision_and_names_the_values_that_pods_lack(wo
 
 
 async def test_release_waits_for_its_worker_and_a_rollback_plan_counts_on_it(world, autojump_clock):
-    await world.release("shop:1")
+    await world.release_with_data("shop:1")
     await world.add_worker()
     world.held = {"worker"}
     finished = await world.start_release("shop:2")
@@ -260,7 +267,7 @@ async def test_release_waits_for_its_worker_and_a_rollback_plan_counts_on_it(wor
     world.held = set()
     assert "result" in (await finished())[-1] and world.images == {"app:1", "shop:2"}
     plan = await world.request("GET", WITH_DATA)
-    assert plan["newerImages"] == [] and "deployment/worker" in plan["restarted"]
+    assert "deployment/worker" in plan["restarted"] and any("deployment/worker" in each for each in plan["changes"])
 
     world.held = {"worker"}
     assert "worker did not start" in (await world.release("shop:3"))[-1]["error"]["message"]
@@ -337,16 +344,16 @@ async def test_rollback_keeps_the_options_of_later_deploys_and_names_the_lost_on
 
 @pytest.mark.parametrize(("image", "phase"), [("shop:2", "Failed"), ("shop:2", "Succeeded"), ("shop:bad", "Succeeded")])
 async def test_default_point_precedes_the_first_command_of_the_image(world, autojump_clock, image, phase):
-    await world.release("shop:1")
+    await world.release_with_data("shop:1")
     await migrated(world, image, "Failed")
-    first = (await world.request("GET", WITH_DATA))["point"]
+    first = (await world.request("GET", WITH_DATA))["at"]
     await migrated(world, image, phase)
     plan = await world.request("GET", WITH_DATA)
-    assert plan["point"] == first and plan["laterPoints"]
+    assert plan["at"] == first and plan["laterPoint"]
 
 
 async def test_worker_has_left_the_newer_image_when_the_restored_data_is_unlocked(world, autojump_clock):
-    await world.release("shop:1")
+    await world.release_with_data("shop:1")
     await world.add_worker()
     await migrated(world, "shop:2", env={"COLOR": "red"})
     response = await world.call("POST", *await world.confirmed_rewind(REWIND_SHOP))

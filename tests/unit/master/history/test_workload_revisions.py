@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import functools
 
+import pytest
 import trio
 
-from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, Revision
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, REVISION_HISTORY
+from orchestr8.api.workloads.revision_list import RELEASE_OUTCOME, Revision, was_rolled_back
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.workloads import deployment
 from orchestr8.master.history import workload_revisions
@@ -93,3 +95,26 @@ async def test_route_requires_read_access_to_the_workload_and_its_revisions():
     assert [(each["number"], each["healthySeconds"]) for each in rows] == [(2, 0), (1, None)]
     for wrong in ("statefulsets/none", "statefulsets/web/7", "statefulsets/web/x", "pods/web", "statefulsets"):
         assert (await api.call("GET", f"{ROUTE}/{wrong}", **ANN)).status == 404
+
+
+@pytest.mark.parametrize(
+    ("uses", "rolled_back"),
+    [("abc", ""), ("aba", "b"), ("abac", "b"), ("abca", "bc"), ("abcb", "c"), ("abcbd", "c"), ("abcbad", "bc")],
+)
+def test_revision_was_rolled_back_if_an_older_one_followed_it_or_runs(uses, rolled_back):
+    """Each letter is one rollout of a ReplicaSet."""
+    revisions = {}
+    for name in set(uses):
+        *earlier, last = (str(number) for number, each in enumerate(uses, 1) if each == name)
+        annotations = {DEPLOYMENT_REVISION: last, REVISION_HISTORY: ",".join(earlier)}
+        revisions[name] = Revision(int(last), {}, {"annotations": annotations}, name == uses[-1])
+    found = (name for name, each in revisions.items() if was_rolled_back(each, revisions.values()))
+    assert "".join(sorted(found)) == rolled_back
+
+
+def test_age_of_a_controller_revision_is_its_creation_time():
+    first, second, third = (
+        Revision(number, {}, {"creationTimestamp": f"2026-01-0{day}T00:00:00Z"}, number == 4)
+        for day, number in ((1, 3), (2, 2), (3, 4))
+    )
+    assert [was_rolled_back(each, (first, second, third)) for each in (first, second, third)] == [False, True, False]

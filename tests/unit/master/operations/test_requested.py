@@ -24,7 +24,7 @@ from orchestr8.store.command import Txn
 from tests import ROOT
 from tests.support.history.cluster import BOB, MERGE, VIEWER
 from tests.support.problems.operator import Operator
-from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, OperatedApp
+from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, REWIND, OperatedApp
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces"
 LATEST = {"source": "latest"}
@@ -263,18 +263,10 @@ async def test_restored_state_does_not_replay_an_operation(world, autojump_clock
     assert (world.data[:1], world.is_locked) == (newer, False)
 
 
-def locked_by_release(world, mark):
-    """Return a volume's annotations as release 961f5a10 locked it. Its record of a rollback had no revision."""
-    annotations, until = dict(world.volume.metadata.annotations), world.deps.clock.now() + dt.timedelta(seconds=30)
-    if record := annotations.get("orchestr8.io/rollback"):
-        fields = {name: value for name, value in json.loads(record).items() if name != "storeRevision"}
-        annotations["orchestr8.io/rollback"], until = json.dumps(fields), dt.datetime(9999, 1, 1, tzinfo=dt.UTC)
-    return annotations | {"orchestr8.io/busy": f"{until.isoformat()} {mark}"}
-
-
 async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autojump_clock):
-    before = world.data
-    world.annotate(world.volume, locked_by_release(world, "restore-x7k2p"))
+    before, until = world.data, world.deps.clock.now() + dt.timedelta(seconds=30)
+    lock = {"orchestr8.io/busy": f"{until.isoformat()} restore-x7k2p"}
+    world.annotate(world.volume, world.volume.metadata.annotations | lock)
     assert world.is_locked
     await world.until(lambda: not world.is_locked and world.images)
     assert world.data[0] == before[0]
@@ -282,21 +274,26 @@ async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autoju
 
 
 @pytest.mark.parametrize("is_template_set", [False, True])
-async def test_rollback_that_release_961f5a10_left_locked_is_settled(world, autojump_clock, is_template_set):
+async def test_rollback_that_release_961f5a10_left_locked_is_finished_by_a_rewind(
+    world, autojump_clock, is_template_set
+):
     await world.migrate()
-    migrated = world.data
-    await world.request("POST", OPERATIONS, manifest("Rewind", "deployment/app"))
-    await stop_leader_after_commit(world)
-    world.remove(STORED_KIND, "default", "mine")
-    world.annotate(world.volume, locked_by_release(world, "rollback-of-deployment/app-x7k2p"))
+    migrated, (point,) = world.data, world.nodes.snapshots
+    record = {"workload": "deployment/app", "revision": 1, "fingerprint": "", "snapshot": point, "undoRevision": 2}
+    record |= {"undoSnapshot": "", "startedAt": world.deps.clock.now().isoformat()}
+    lock = {"orchestr8.io/busy": "9999-01-01T00:00:00+00:00 rollback-of-deployment/app-x7k2p"}
+    lock["orchestr8.io/rollback"] = json.dumps(record)
+    world.annotate(world.volume, world.volume.metadata.annotations | lock)
+    world.remove_pods()
     world.nodes.data["w1", world.volume.metadata.name] = ("half rolled back",)
     if is_template_set:
         patch = {"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "app:1"}]}}}}
         await world.request("PATCH", "/apis/apps/v1/namespaces/default/deployments/app", patch, content_type=MERGE)
-    world.elect()
-    await world.until(lambda: not world.is_locked and world.images)
-    assert world.images == {"app:1" if is_template_set else "app:2"}
-    assert world.data[0] == "original" and (migrated[-1] in world.data) != is_template_set
+    await trio.sleep(600)
+    assert world.is_locked and not world.images, "the data may match neither image"
+    assert "result" in await world.post(REWIND, {"to": point})
+    assert (world.images, world.is_locked) == ({"app:1"}, False)
+    assert world.data[0] == "original" and migrated[-1] not in world.data
 
 
 async def test_default_roles_let_only_the_admin_of_a_namespace_restore(world, autojump_clock):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import math
+import re
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -27,6 +28,7 @@ from orchestr8.api.storage.volume import (
 from orchestr8.api.well_known import BEFORE_MIGRATION
 from orchestr8.api.workloads.jobs import Job, JobCondition, JobStatus
 from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.cli.objects.operations import rewind
 from orchestr8.compose.objects import SPEC_DIGEST
 from orchestr8.errors import Unavailable
 from orchestr8.master.access.operation_requests import operations_in
@@ -56,6 +58,7 @@ class FakeNode:
         self.snapshots = {"a": {}, "b": {}}
         self.faults = {}
         self.calls = []
+        self.examples = []
 
     @asynccontextmanager
     async def open_stream(self, node, method, params):
@@ -72,7 +75,7 @@ class FakeNode:
             if method == "snapshot.list":
                 return {"snapshots": [info for info, _ in self.snapshots[volume].values()]}
             if method == "snapshot.changes":
-                return {"added": 0, "modified": 1, "deleted": 0, "complete": True, "examples": []}
+                return {"added": 0, "modified": 1, "deleted": 0, "complete": True, "examples": self.examples}
             if method == "snapshot.create":
                 info = {**params, "createdAt": "2026-01-01T00:00:00Z"}
                 self.snapshots[volume][params["id"]] = info, self.data[volume]
@@ -347,3 +350,41 @@ async def test_advice_finishes_an_interrupted_rollback(live, node, autojump_cloc
     await operator.follow(problem, **{"--to-point": "--yes --to-point"})
     await operator.until_healthy()
     assert node.data == {"a": "old", "b": "old"}
+
+
+WITH_DATA = "deploy/app --with-data"
+INCLUDES = "--include pvc/a --include pvc/b"
+
+
+@pytest.mark.parametrize("command", ["rollback", "rollout undo"])
+async def test_without_a_terminal_the_command_needs_yes(live, node, autojump_clock, tmp_path, monkeypatch, command):
+    await migrate(live, node)
+    operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
+    refused = await operator.attempt(f"{command} {WITH_DATA} {INCLUDES}", "y\n")
+    assert refused.exit_code == 2 and "add --yes" in refused.stderr
+    assert "Claim a is restored from a snapshot" in refused.stdout and "1 modified, 0 added" in refused.stdout
+    assert not operations_in(live.store.view())
+    done = await operator.attempt(f"{command} {WITH_DATA} {INCLUDES} --yes")
+    assert (done.exit_code, node.data) == (0, {"a": "old", "b": "old"})
+    (undo,) = re.findall(r"To undo this rollback: orchestr8 (.*)", done.output)
+    await operator.run(f"{undo} --yes")
+    assert node.data == {"a": "migrated", "b": "migrated"}
+
+
+async def test_only_the_prompt_confirms_a_shared_part(live, node, autojump_clock, tmp_path, monkeypatch):
+    await migrate(live, node)
+    operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
+    monkeypatch.setattr(rewind, "has_terminal", lambda: True)
+    refused = await operator.attempt(f"rollback {WITH_DATA} --yes", "y\n" * 3)
+    assert refused.exit_code != 0 and "--include pvc/a" in " ".join(refused.stderr.split())
+    assert not operations_in(live.store.view())
+    asked = await operator.run(f"rollback {WITH_DATA}", "y\nn\ny\n")
+    assert "pvc/a is also used by deployment/db" in asked and "pvc/b is left as it is" in asked
+    assert node.data == {"a": "old", "b": "migrated"}
+
+
+async def test_plan_escapes_the_names_of_files(live, node, autojump_clock, tmp_path, monkeypatch):
+    await migrate(live, node)
+    node.examples = [["added", "x\n\x1b[2J"]]
+    text = await Operator.of_api(live.deps, tmp_path, monkeypatch).run(f"rollback {WITH_DATA} {INCLUDES} --dry-run")
+    assert r"'x\n\x1b[2J'" in text and not operations_in(live.store.view())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashEntry, TrashOrigin
 from orchestr8.api.storage.volume import DISCARDED
 from orchestr8.backup.restic.messages import BackupRecord
@@ -68,7 +69,7 @@ def test_recent_or_periodic_snapshot_needs_no_target(name, age):
 
 
 def test_otherwise_the_newest_earlier_snapshot_or_sound_backup_is_used():
-    found = versions(snapshot("manual", 20), backups=[backup(10), backup(DAY), backup(2 * DAY, corrupt=True)])
+    found = versions(snapshot("manual", 20), backups=[backup(10), backup(DAY), backup(2 * DAY, corrupt=FileNotes(1))])
     expected = {10: None, 11: "b10", DAY: "manual", DAY + 1: f"b{DAY}", 3 * DAY: f"b{DAY}"}
     assert {at: chosen(found, at) for at in expected} == expected
     assert found.needs_target(DataMoment(time(21 + PERIODIC_SNAPSHOT_SECONDS)))

@@ -145,6 +145,43 @@ async def test_backup_sees_one_instant_and_a_restart_removes_its_snapshot(
         assert subvolumes(files) == {"data"}
 
 
+async def archived_row(volumes: LinuxVolumes, version: str) -> str:
+    """Copy a version to another volume, as a rewind does between nodes."""
+    async with volumes.read("pv", lambda notes: None, version) as chunks:
+        archive = b"".join([chunk async for chunk in chunks])
+    async with volumes.write("copy", VolumeLayout()) as receiver:
+        await receiver.send(archive)
+        await receiver.finish(TrashOrigin(volume="copy", reason=REPLACED))
+    return await row(volumes, "copy")
+
+
+async def test_snapshot_is_read_from_its_volume_and_from_the_trash(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    files = await create(volumes)
+    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="before"))
+    (files / "row").write_text("second")
+    assert [await archived_row(volumes, each) for each in ("before", "")] == ["first", "second"]
+    assert await row(volumes) == "second" and await snapshot_ids(volumes) == ["before"]
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED, layout=SMALL))
+    assert await archived_row(volumes, "before") == "first"
+    assert kernel.mounted_below(tmp_path) == []
+    with pytest.raises(VolumeFailed):
+        await archived_row(volumes, "missing")
+
+
+@pytest.mark.parametrize("layout", [VolumeLayout(), SMALL, VolumeLayout(fs_type=EXT4, size_bytes=MIB)])
+async def test_trash_entry_is_read_and_stays_whole(volumes: LinuxVolumes, tmp_path: Path, layout: VolumeLayout) -> None:
+    await create(volumes, layout)
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED, layout=layout))
+    (entry,) = await volumes.trash.entries()
+    (await create(volumes, VolumeLayout()) / "row").write_text("successor")
+    assert await archived_row(volumes, entry.id) == "first"
+    assert await row(volumes) == "successor" and kernel.mounted_below(tmp_path) == []
+    await volumes.undelete("pv", entry.id, TrashOrigin(volume="pv", reason=REPLACED))
+    assert await row(volumes) == "first"
+    with pytest.raises(VolumeFailed):
+        await archived_row(volumes, entry.id)
+
+
 async def test_archives_convert_between_the_classes(volumes: LinuxVolumes, tmp_path: Path) -> None:
     await create(volumes, VolumeLayout())
     for layout in (SMALL, VolumeLayout(fs_type=EXT4, size_bytes=MIB), VolumeLayout()):
