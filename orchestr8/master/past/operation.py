@@ -126,6 +126,7 @@ class _Rewind:
             await change.send(api, dry_run=True)
         if self._parameters.rolls_out:
             return
+        run.print(WARNING, *api.warnings)  # admission names the options that the earlier revision lacks
         workloads = Workloads(run, api, state)
         await workloads.check_may_stop()
         restored = (
