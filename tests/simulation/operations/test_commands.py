@@ -13,7 +13,7 @@ from orchestr8.master.history import workload_revisions
 from orchestr8.master.storage import route
 from tests.support.history.cluster import DEPLOYMENTS, MERGE
 from tests.support.problems.operator import Operator
-from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OperatedApp
+from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, REWIND, OperatedApp
 
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
 RESTORE = "volume restore data --from latest --yes"
@@ -91,7 +91,8 @@ async def test_restore_reports_pods_that_do_not_return(world, operator, autojump
 @pytest.mark.parametrize("command", ["rollout undo deploy/app", "rollback deploy/app --to-revision 2"])
 async def test_rollback_needs_the_claims_of_its_revision(world, operator, autojump_clock, command):
     async def dashboard_refusal():
-        return (await world.request("GET", "/orchestr8/v1/revisions/default/deployments/app/2")).get("refusal", "")
+        plan = await world.call("GET", f"{REWIND}?to=revision/2&data=false")
+        return plan.value["refusal" if plan.status == 200 else "message"]
 
     await world.mount("old")
     await world.mount("new")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import os
+import struct
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
@@ -151,7 +152,8 @@ async def test_replay_in_advance_gives_the_same_rows_and_the_archive_continues(
     await restore(wanted)
     await server.attach()
     server.container.output(RECOVER_POSTGRES)
-    assert "shut down" in server.container.output('pg_controldata "$PGDATA"'), "the server would have to replay"
+    (state,) = struct.unpack_from("=i", (server.files / "postgres/global/pg_control").read_bytes(), 16)
+    assert state == 1, "it is not shut down cleanly, so the server would have to replay the WAL"
     async with server.serving():
         assert server.sql(rows) == ordinary == "1234"
         server.sql(f"insert into t values (5); {switch} insert into t values (6)")

@@ -12,10 +12,11 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.images.inspection import ImageReport
-from orchestr8.api.meta import ObjectMeta, ObjectReference
+from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, POD_LOG, RELEASE, REWIND, WARNING
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.backup_policy import ENABLED
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import rollback_patch
@@ -91,10 +92,10 @@ class ReleasedShop(OperatedApp):
         return [json.loads(each) for each in response.body.splitlines()]
 
     async def release_with_data(self, image):
-        """Release the shop with a claim, and play its provisioner."""
+        """Release the shop with a claim that has snapshots but no backups, and play its provisioner."""
         await self.release(image, **VOLUME)
         (claim,) = (each for each in self.store.view().list(PersistentVolumeClaim) if each.metadata.name != "data")
-        self.provision(claim)
+        self.provision(with_metadata(claim, annotations=claim.metadata.annotations | {ENABLED: "false"}))
 
     async def start_release(self, *arguments, **application):
         """Return a function that waits for the lines of the response."""
@@ -204,9 +205,7 @@ async def test_release_waits_for_a_rollback_with_data(world, autojump_clock):
     await world.request(
         "POST", OPERATIONS, {"metadata": {"name": "back"}, "spec": {"type": REWIND, "target": "deployment/shop"}}
     )
-    await world.until(
-        lambda: any(each.spec.type == REWIND and each.status.committed for each in world.operations), 20
-    )
+    await world.until(lambda: any(each.spec.type == REWIND and each.status.committed for each in world.operations), 20)
     world.on_step = lambda: phases.add(
         frozenset(each.spec.type for each in world.operations if each.status.committed and not each.is_finished)
     )

@@ -17,8 +17,10 @@ from tests.support.apiserver import samples
 from tests.support.apiserver.read_access import ANN, allow_ann
 from tests.support.cli.rollback import APPS, with_revisions
 from tests.support.history.cluster import MERGE, HistoryApi
+from tests.support.operations import running_requests
 
 ROUTE = "/orchestr8/v1/revisions/default"
+REWIND = "/orchestr8/v1/rewind/default/deployment/web"
 WEB = f"{samples.DEPLOYMENTS}/web"
 WELL = {"replicas": 2, "updatedReplicas": 2, "availableReplicas": 2}
 
@@ -46,7 +48,7 @@ async def set_image(api, image, user):
     await api.request("PATCH", WEB, change, content_type=MERGE, **how)
 
 
-async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(autojump_clock):
+async def test_newest_healthy_revision_is_suggested_and_rolled_back_to(autojump_clock):
     api = serving()
     await api.request("POST", samples.DEPLOYMENTS, samples.deployment())
     await roll_out(api, 60, healthy=True)
@@ -62,9 +64,10 @@ async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(aut
     ]
     assert [each["author"] for each in rows if each["number"] > 1] == ["di", "bo", "cy"]
 
-    way = await api.request("GET", f"{ROUTE}/deployments/web/2")
+    (way,) = (await api.request("GET", f"{REWIND}?to=previous&data=false"))["templates"]
     assert way["present"].replace("web:4", "web:2") == way["earlier"] != way["present"]
-    await api.request("PATCH", WEB, way["patch"], content_type=f"application/{way['patchType']}-patch+json")
+    async with running_requests(api.deps):
+        assert b'"result"' in (await api.call("POST", REWIND, {"to": "previous", "data": False})).body
     await roll_out(api, 50, healthy=True)
     now = (await api.request("GET", f"{ROUTE}/deployments/web"))["revisions"][0]
     assert (now["number"], now["isCurrent"], now["healthySeconds"], now["images"]) == (5, True, 250, ["web:2"])
@@ -93,7 +96,7 @@ async def test_route_requires_read_access_to_the_workload_and_its_revisions():
         await allow_ann(api, "apps", resource)
     rows = (await api.request("GET", f"{ROUTE}/statefulsets/web", **ANN))["revisions"]
     assert [(each["number"], each["healthySeconds"]) for each in rows] == [(2, 0), (1, None)]
-    for wrong in ("statefulsets/none", "statefulsets/web/7", "statefulsets/web/x", "pods/web", "statefulsets"):
+    for wrong in ("statefulsets/none", "statefulsets/web/1", "pods/web", "statefulsets"):
         assert (await api.call("GET", f"{ROUTE}/{wrong}", **ANN)).status == 404
 
 
