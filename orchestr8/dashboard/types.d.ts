@@ -47,6 +47,29 @@ interface LogTarget {
   selector?: string;
 }
 
+/** What goes back. `kind` is app, database, deployment, statefulset or daemonset. */
+interface RewindTarget {
+  namespace: string;
+  kind: string;
+  name: string;
+}
+
+/** `to` is a time, a restore point, revision/N, "previous" or backup/latest. `include` names shared parts. */
+interface RewindRequest {
+  to: string;
+  data: boolean;
+  include?: string[];
+}
+
+/** The label of the button that confirms. */
+type RewindVerb = "Roll back" | "Rewind" | "Restore" | "Undo";
+
+/** Controls at the top of the dialog. `read` returns their request, or "" while they are incomplete. */
+interface RewindChoice {
+  controls: unknown;
+  read(): RewindRequest | "";
+}
+
 /** The object that frame/router.js passes to the default export of each module in pages/. */
 interface Page {
   /** The URL's path segments after the page name. */

@@ -1,4 +1,4 @@
-// The table of the databases of `orchestr8 database`, with the buttons that upgrade and delete them.
+// The table of the databases of `orchestr8 database`, with the buttons that restore, upgrade and delete them.
 
 import {
   action,
@@ -17,6 +17,7 @@ import {
 } from "../lib/ui.js";
 import { textInput } from "./inputs.js";
 import { textColumn } from "./object_parts.js";
+import { restoreDatabaseButton } from "./past/buttons.js";
 import { followOperation } from "./volume_actions.js";
 
 const LABEL = "orchestr8.io/database";
@@ -71,6 +72,7 @@ function buttons(database, engines) {
   };
   return [
     action("Connect", { run: connect, writes: false }),
+    restoreDatabaseButton(database),
     engineOf(database) === "postgres" &&
       action("Upgrade", { need: need("update"), run: () => upgrade(namespace, name, engines.postgres.version) }),
     action("Delete", {

@@ -138,8 +138,3 @@ export function goneNotice(kind, namespace, name) {
 
 /** Makes the router render the current page from scratch. */
 export const redrawPage = () => dispatchEvent(new Event("hashchange"));
-
-export async function timelineOf(page, { kind, metadata: { namespace, name } }) {
-  const { timeline } = await import("./timeline.js");
-  return h("div", { class: "card" }, await timeline({ resource: kind.toLowerCase(), namespace, name }, page));
-}

@@ -33,9 +33,9 @@ import {
   scopeOption,
   stateColumn,
   textColumn,
-  timelineOf,
 } from "./object_parts.js";
 import { problemList } from "./problem_list.js";
+import { timelineOf } from "./timeline.js";
 import { controllerOf, exitReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too

@@ -2,7 +2,7 @@
 
 import { age, api, failure, fill, h, status, table } from "../lib/ui.js";
 import { lines, muted, shortenDigest, textColumn } from "./object_parts.js";
-import { diffButton, healthText, revisionsPath, rollBackButton } from "./workload_actions.js";
+import { diffButton, healthText, revisionsPath, rollBackButton } from "./past/buttons.js";
 import { workloadState } from "./workload_state.js";
 
 /** Returns a string that changes whenever the list of revisions may have changed. */

@@ -1,4 +1,4 @@
-// The Roll back button of a problem's card. The workload actions are loaded only if a problem has that remedy.
+// The Roll back button of a problem's card. Its module is loaded only if a problem has that remedy.
 
 import { fill, h, kindOf, requireKind } from "../lib/ui.js";
 
@@ -7,7 +7,7 @@ export function rollBackRemedy({ subject: { kind, ...metadata }, remedy }) {
   if (!kindOf(kind) || !/^orchestr8 (rollout undo|rollback) /.test(remedy)) return null;
   const revision = Number(remedy.match(/--to-revision[ =](\d+)/)?.[1]) || undefined;
   const place = h("span");
-  import("./workload_actions.js").then(({ rollBackButton }) =>
+  import("./past/buttons.js").then(({ rollBackButton }) =>
     fill(place, rollBackButton({ kind: requireKind(kind).kind, metadata }, revision)),
   );
   return place;

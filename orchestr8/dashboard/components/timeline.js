@@ -5,6 +5,7 @@ import { action, announce, api, dialog, empty, fill, h, href, kindOf, notice, no
 const PAGE_ENTRIES = 50;
 const MAX_ENTRIES = 500; // limit for an open page; older entries can be loaded again
 const FILTERS = { "": "All", changes: "Changes", deletions: "Deletions", warnings: "Warnings" };
+const APPLICATIONS = "applications.ops.orchestr8.io";
 const GOOD = new Set(["Complete", "Healthy", "Ready"]);
 
 /**
@@ -104,6 +105,11 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   );
 }
 
+/** Resolves to a card with the timeline of one object. */
+export async function timelineOf(page, { kind, metadata: { namespace, name } }) {
+  return h("div", { class: "card" }, await timeline({ resource: kind.toLowerCase(), namespace, name }, page));
+}
+
 /**
  * Parses NAMESPACE/KIND/NAME from a URL. `words` in the result are the equivalent command-line arguments.
  * @param {string[]} parts
@@ -136,7 +142,8 @@ function entryLine(entry, subject, refresh) {
   const isSubject = name === subject.name && [resource, kind.toLowerCase()].includes(subject.resource);
   // Another API group may have a kind with the same name.
   const isKnown = kindOf(kind)?.group === resource?.replace(/^[^.]*\.?/, "");
-  const address = resource && name && href("timeline", namespace, isKnown ? kind.toLowerCase() : resource, name);
+  const own = href("timeline", namespace, isKnown ? kind.toLowerCase() : resource, name);
+  const address = resource && name && (resource === APPLICATIONS ? href("apps", namespace, name) : own);
   return h(
     "li",
     h("time", { class: "muted", datetime: entry.time }, new Date(entry.time).toLocaleTimeString("en-GB")),
@@ -185,7 +192,12 @@ async function showDiff(entry) {
 async function revert(entry, refresh) {
   const choice = { before: entry.revision };
   const [plan, { diffView }] = await Promise.all([api.get(historyPath("revert", entry, choice)), import("./diff.js")]);
-  if (!plan.steps.length) return announce(`Nothing to do: ${nameOf(entry)} already matches that revision.`);
+  if (plan.rewindTo) {
+    const { restoreApplication } = await import("./past/buttons.js");
+    return restoreApplication(entry.namespace, entry.name, plan.rewindTo);
+  }
+  if (!plan.steps.length && !plan.notes.length)
+    return announce(`Nothing to do: ${nameOf(entry)} already matches that revision.`);
   const differenceOf = (step) =>
     step.after ? diffView(step.before, step.after, { label: nameOf(step) }) : h("p", "Not shown.");
   const folded = (step) => {
@@ -210,7 +222,7 @@ async function revert(entry, refresh) {
     ],
     submit: isGone ? "Restore" : "Revert",
     wide: true,
-    run: plan.steps[0].problem ? undefined : run,
+    run: plan.steps.length && !plan.steps[0].problem ? run : undefined,
   });
   if (isDone) announce(`${isGone ? "Restored" : "Reverted"} ${nameOf(entry)}.`);
 }

@@ -14,14 +14,17 @@ import {
   problemsOf,
   redrawPage,
   stateColumn,
-  timelineOf,
 } from "./object_parts.js";
+import { rollBackButton } from "./past/buttons.js";
+import { targetOf } from "./past/request.js";
+import { pastTimeline } from "./past/timeline.js";
 import { revisionList, versionOf } from "./revision_list.js";
 import { workloadTraffic } from "./site_traffic.js";
+import { timelineOf } from "./timeline.js";
 import { workloadUsage } from "./usage_graph.js";
 import { editVariablesButton } from "./variable_editor.js";
 import { accessView } from "./workload_access.js";
-import { deleteButton, restartButton, resumeButton, rollBackButton, scaleButton } from "./workload_actions.js";
+import { deleteButton, restartButton, resumeButton, scaleButton } from "./workload_actions.js";
 import { runCommandButton } from "./workload_command.js";
 import {
   conditionOf,
@@ -128,8 +131,9 @@ export default async function (page) {
   ];
   const all = [
     { label: "Overview", draw: overview },
-    { label: "Timeline", draw: () => timelineOf(page, reference) },
-  ];
+    rolls && { label: "Timeline", draw: () => pastTimeline(page, targetOf(reference)) },
+    { label: rolls ? "Events" : "Timeline", draw: () => timelineOf(page, reference) },
+  ].filter(Boolean);
   return [problems, tabs(all, page)];
 }
 

@@ -44,10 +44,12 @@ async function applicationList(page) {
       { title: "Last backup", cell: lastBackupOf, sort: (each) => each.status?.lastBackup ?? "" },
     ],
   });
-  const box = h("div");
+  const box = h("div", { class: "stack" });
+  const deletions = h("a", { href: href("timeline", { only: "deletions" }) }, "recent deletions");
+  const deleted = h("p", { class: "muted" }, "A deleted application stays among the ", deletions, " for seven days.");
   const draw = (items, error) => {
     list.show(failingFirst(items, healthOf));
-    fill(box, error ? unavailable(error) : items.length ? list : firstSteps(page.namespace));
+    fill(box, error ? unavailable(error) : [items.length ? list : firstSteps(page.namespace), deleted]);
   };
   await page.live(path(APPLICATION, page.namespace), draw, { optional: true });
   return box;

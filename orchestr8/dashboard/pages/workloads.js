@@ -9,8 +9,9 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { rollBackButton } from "../components/past/buttons.js";
 import { hasFailingPods, severityTone } from "../components/problem_list.js";
-import { restartButton, rollBackButton } from "../components/workload_actions.js";
+import { restartButton } from "../components/workload_actions.js";
 import {
   controllerOf,
   failingFirst,

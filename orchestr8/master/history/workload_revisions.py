@@ -19,6 +19,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.boundary import application_of
+from orchestr8.applications.version_names import revision_version
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
@@ -44,7 +45,9 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
     number: int
     is_current: bool
     images: list[str]
+    version: str
     change_cause: str | None
+    created_at: str | None
     author: str
     since: dt.datetime | str | None
     healthy_seconds: int | None
@@ -134,7 +137,9 @@ def _row(revision: Revision, history_entries: Sequence[Rollout], revisions: Sequ
         revision.number,
         revision.is_current,
         revision.images,
+        revision_version(revision),
         revision.change_cause,
+        created_at=revision.metadata.get("creationTimestamp"),
         author=last.author if last else "",
         since=(last.since if last else None) or revision.metadata.get("creationTimestamp"),
         healthy_seconds=math.ceil(sum(each.healthy_seconds for each in history_entries)) if history_entries else None,

@@ -6,9 +6,10 @@ import datetime as dt
 
 import msgspec
 
-from orchestr8.api.operation import RewindParameters
+from orchestr8.api.operation import CLAIM, RewindParameters
 from orchestr8.api.workloads.revision_list import Document
 from orchestr8.applications.boundary import Ref, application_of
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.rollback import restored_template
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -20,6 +21,7 @@ from orchestr8.master.past.versions import label_of
 from orchestr8.master.storage.recovery.versions import snapshot_volume
 from orchestr8.master.storage.restore_points.claims import call_nodes
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, ChangeSummary, SnapshotReference
+from orchestr8.store.command import Key
 
 _CHANGES_SECONDS = 10.0
 
@@ -39,9 +41,10 @@ class TemplatePreview(_Preview, frozen=True):
 
 
 class DataPreview(_Preview, frozen=True):
-    """``files`` summarises what has changed since a restore point."""
+    """``database`` is the one that stores its data in the claim. ``files`` has the changes since a restore point."""
 
     claim: str
+    database: str
     at: dt.datetime
     origin: str
     files: ChangeSummary | None = None
@@ -95,7 +98,16 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
         later_point=moment.later_point,
         changes=[each.describe() for each in plan.changes],
         templates=[await _describe_template(plan, each) for each in templates],
-        data=[DataPreview(claim=e.claim, at=e.at, origin=e.origin, files=files.get(e.claim)) for e in plan.data.items],
+        data=[
+            DataPreview(
+                claim=e.claim,
+                database=_database_in(api, plan, e.claim),
+                at=e.at,
+                origin=e.origin,
+                files=files.get(e.claim),
+            )
+            for e in plan.data.items
+        ],
         agrees_at=plan.data.agreeing_time(moment.at) if moment.at and moment.data and not moment.data.is_undo else None,
         shared=[
             SharedPreview(name=name, users=[*map(str, part.users)], is_included=name in plan.sharing.included)
@@ -108,6 +120,14 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
         refusal=plan.refusal,
         warnings=list(api.warnings),
     )
+
+
+def _database_in(api: RequesterApi, plan: RewindPlan, claim: str) -> str:
+    key = Key(CLAIM, api.namespace, claim)
+    if stored := api.view.stored(*key):
+        return stored.obj.metadata.labels.get(DATABASE_LABEL, "")
+    deleted = plan.wanted.get(key)
+    return str(deleted["metadata"].get("labels", {}).get(DATABASE_LABEL, "")) if deleted else ""
 
 
 async def _describe_template(plan: RewindPlan, change: TemplateChange) -> TemplatePreview:

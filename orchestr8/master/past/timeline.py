@@ -57,6 +57,7 @@ class TimelineEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     """``to`` is the moment from just before the entry, or "" if a rewind cannot reach it.
 
     A release has its ``revision`` while that exists, and an ``outcome``: current, failed, cancelled or rolled back.
+    The restore of a ``database`` has set only that aside, so its ``to`` needs the database as the target.
     """
 
     time: dt.datetime
@@ -68,6 +69,7 @@ class TimelineEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     revision: int | None = None
     outcome: str = ""
     point: PointRow | None = None
+    database: str = ""
 
 
 async def read_timeline(api: RequesterApi, target: Scope) -> list[TimelineEntry]:
@@ -235,6 +237,7 @@ def _restore_rows(
                 text,
                 point if is_own else "",
                 authors.get(point, ""),
+                database=scope.name if scope.kind == DATABASE else "",
             )
         )
     rewinds = list(rows)

@@ -9,7 +9,7 @@ import yaml
 from playwright.sync_api import expect
 
 from tests.cluster.dashboard.people import MEMBER_BINDING
-from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, open_tab, row, submit
+from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, go_back, open_tab, row, submit
 from tests.cluster.lab.registry import BUSYBOX, WEB, WEB2
 from tests.cluster.manifests import FOR_EVER
 from tests.cluster.space import space
@@ -68,18 +68,16 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         admin = visit("admin", "apps/home/notes").page
         button(admin, "Roll back").click()
         suggested = admin.get_by_role("option", name="(suggested)").get_attribute("value")
-        admin.get_by_label("Data", exact=True).select_option(suggested)
-        plan = cli("rollback", "app/notes", "--with-data", "--dry-run")
-        revision, change = re.search(r"(returns to revision .*)\.\n.* taken (before .*)", plan).groups()
-        expect(admin.get_by_role("dialog")).to_contain_text(f"{revision}, with the data from {change}")
+        admin.get_by_label("Go back to").select_option(suggested)
+        plan = " ".join(cli("rollback", "app/notes", "--with-data", "--dry-run").split())
+        for pattern in (r"returns to revision \d+: \S+ → web:\d", r"restore point from before the change to \S+"):
+            expect(admin.get_by_role("dialog")).to_contain_text(re.search(pattern, plan)[0])
 
         button(head, "Roll back").click()
-        choice = dialog.get_by_label("Revision", exact=True)
-        expect(choice.get_by_role("option")).to_contain_text([WEB, "failed release"])
-        _current, *offered = re.findall(r"^\d+(?= )", cli("rollback", "app/notes", "--dry-run"), re.MULTILINE)
-        assert [each.get_attribute("value") for each in choice.get_by_role("option").all()] == offered
-        expect(choice).to_have_value(offered[0])
-        submit(tab, "Roll back")
+        versions = dialog.get_by_role("group", name="Only the version").get_by_role("option")
+        expect(versions).to_contain_text(["web:1", "failed release"])
+        expect(dialog).to_contain_text("web:2 → web:1")
+        button(go_back(tab, "Roll back", "notes was rolled back."), "Close").click()
         assert _container(here, "notes")["image"].startswith(f"{WEB}@")
 
         button(head, "Delete").click()
@@ -97,13 +95,12 @@ def test_change_is_rewound_from_the_timeline(cluster, visit):
         tab = visit("member", "apps/rewound/notes")
         cluster.cli("set", "env", "app/notes", "MODE=blue", "-n", here.name)
         open_tab(tab, "Timeline")
-        expect(row(tab, "Timeline", WEB)).to_contain_text("release")
+        expect(row(tab, "Timeline", "blue")).to_contain_text("releasedeployment/notes: web:1, ")
         tab.check_accessibility()
         button(row(tab, "Timeline", "blue"), "Rewind to before").click()
         dialog = tab.page.get_by_role("dialog")
         expect(dialog).to_contain_text("blue → red")
-        button(dialog, "Rewind").click()
-        expect(dialog).to_be_hidden(timeout=RELEASE_MS)
+        button(go_back(tab, "Rewind", "notes was rewound."), "Close").click()
         expect(row(tab, "Timeline", "blue → red")).to_be_visible()
         assert {"name": "MODE", "value": "red"} in _container(here, "notes")["env"]
 
@@ -144,10 +141,10 @@ def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, 
                 expect(shown).to_contain_text(word)
 
         button(tab.page, "Roll back").click()
-        steps = tab.page.get_by_role("dialog").get_by_role("heading", name="returns to revision 1")
+        steps = tab.page.get_by_role("dialog").get_by_role("listitem").filter(has_text="returns to revision 1")
         expect(steps).to_have_count(2)
         tab.check_accessibility()
-        submit(tab, "Roll back")
+        go_back(tab, "Roll back", "my-site was rolled back.")
         assert {name: _container(here, name)["env"][0]["value"] for name in first} == first
 
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import re
+
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
-from tests.cluster.dashboard.workload_pages import button
+from tests.cluster.dashboard.workload_pages import button, go_back
 from tests.cluster.lab.registry import WEB, WEB2
 from tests.cluster.manifests import container, deployment
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, gone, inside, mount, of_claim
-from tests.support.cli.pages import parsed
 
 
 def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(cluster, visit):
@@ -36,14 +37,12 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         tab = visit("admin", "workloads/journal/deployment/notes")
         button(tab.page.locator(".page-head"), "Roll back").click()
         dialog = tab.page.get_by_role("dialog")
-        expect(dialog.get_by_role("option", name="(suggested)")).to_contain_text(f"{WEB}, before the change to {WEB2}")
-        dialog.get_by_label("Data", exact=True).select_option(index=1)
-        expect(dialog).to_contain_text("Claim notes-data loses all writes since", timeout=90_000)
-        parsed(dialog.locator(".command code").inner_text())
+        suggested = dialog.get_by_role("option", name="(suggested)")
+        expect(suggested).to_contain_text(re.compile("^web:1 with the data of .*, before the change to web:2"))
+        dialog.get_by_label("Go back to").select_option(suggested.get_attribute("value"))
+        expect(dialog).to_contain_text("Claim notes-data is restored from a snapshot", timeout=90_000)
         tab.check_accessibility()
-        dialog.get_by_label("Discard these writes").check()
-        button(dialog, "Roll back").click()
-        expect(dialog).to_have_count(0, timeout=180_000)
+        button(go_back(tab, "Roll back", "notes was rolled back."), "Close").click()
         assert run(WEB, "cat /data/rows") == "intact"
 
         here.delete("Deployment", "notes")

@@ -16,6 +16,7 @@ from tests.cluster.dashboard.workload_pages import (
     check_commands,
     expect_refused,
     fact,
+    go_back,
     open_tab,
     row,
     submit,
@@ -60,7 +61,7 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
         expect(tab.page.get_by_role("dialog").locator(".added")).to_contain_text([BUSYBOX])
         if who == "admin":
             tab.check_accessibility()
-        submit(tab, "Roll back")
+        button(go_back(tab, "Roll back", "rolling was rolled back."), "Close").click()
         assert _template(shop)["spec"]["containers"][0]["image"] == BUSYBOX
         expect(fact(viewer, "State")).to_have_text("Ready")
 
@@ -90,7 +91,7 @@ def _check_stuck_rollout(cluster, tab, viewer):
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
     check_commands(tab, PAGE)
     tab.check_accessibility()
-    expect(open_tab(tab, "Timeline")).to_contain_text("by member")
+    expect(open_tab(tab, "Events")).to_contain_text("by member")
     button(tab.page.locator(".page-head"), "Edit").click()
     expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile(MISSING))
     tab.page.keyboard.press("Escape")

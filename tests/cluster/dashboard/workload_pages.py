@@ -47,6 +47,18 @@ def submit(tab, name):
     expect(dialog).to_have_count(0)
 
 
+def go_back(tab, verb, result):
+    """Confirm the plan in the dialog of going back, and wait for its result. Return the dialog, which stays open."""
+    dialog = tab.page.get_by_role("dialog")
+    parsed(dialog.locator(".command code").inner_text(timeout=90_000))
+    for consent in dialog.get_by_label("Set these writes aside").all():
+        consent.check()
+    button(dialog, verb).click()
+    expect(button(dialog, "Close")).to_be_visible(timeout=240_000)
+    expect(dialog.locator(".notice").first).to_have_text(result)
+    return dialog
+
+
 def expect_refused(tab, control, right):
     expect(control).to_be_disabled()
     control.click(force=True)

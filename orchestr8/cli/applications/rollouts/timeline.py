@@ -54,4 +54,5 @@ def _describe(entry: Document) -> str:
     facts = [f"revision {entry['revision']}" if "revision" in entry else "", entry.get("outcome", "")]
     text = entry["text"] + (f" ({', '.join(filter(None, facts))})" if any(facts) else "")
     is_point = entry["to"][:1].isalpha()  # the option is the only place for a point's name
-    return f"{text}; undo: --to-point {entry['to']}" if is_point else text
+    target = f"deployment/{entry['database']} " if "database" in entry else ""
+    return f"{text}; undo: {target}--to-point {entry['to']}" if is_point else text

@@ -34,18 +34,21 @@ import {
   stateColumn,
   textColumn,
 } from "../object_parts.js";
+import { rollBackApplicationButton } from "../past/buttons.js";
+import { targetOf } from "../past/request.js";
+import { pastTimeline } from "../past/timeline.js";
+import { versionOf } from "../revision_list.js";
 import { editVariablesButton } from "../variable_editor.js";
 import { restartButton, scaleButton } from "../workload_actions.js";
 import { runCommandButton } from "../workload_command.js";
 import { ROLLING_KINDS, SCALABLE_KINDS, workloadState } from "../workload_state.js";
 import { variableList } from "../workload_variables.js";
 import { volumesView } from "../workload_volumes.js";
+import { deletedApplication } from "./deleted.js";
 import { domainsTab } from "./domains.js";
 import { LiveApplication, referenceOf } from "./live.js";
-import { releaseLine, releasesTab } from "./releases.js";
-import { rollBackApplicationButton } from "./rollback.js";
+import { readRevisions, releaseLine, releasesTab } from "./releases.js";
 import { APPLICATION, healthOf, lastBackupOf, urlLink } from "./summary.js";
-import { timelineTab } from "./timeline.js";
 
 const PROJECT = "compose.orchestr8.io/project";
 
@@ -65,13 +68,16 @@ export default async function (page) {
   }
   const { exists } = app;
   app.watch(() => app.exists === exists || redrawPage());
-  if (!exists) return notice("idle", `Application ${name} was not found in namespace ${namespace}.`, instead);
+  if (!exists) {
+    const missing = notice("idle", `Application ${name} was not found in namespace ${namespace}.`, instead);
+    return (await deletedApplication(page, app)) ?? missing;
+  }
 
   page.actions(rollBackApplicationButton(app), editButton(app, APPLICATION), deleteButton(app));
   const all = {
     Overview: overviewTab,
     Releases: releasesTab,
-    Timeline: timelineTab,
+    Timeline: () => pastTimeline(page, targetOf(app)),
     Logs: logsTab,
     Variables: variablesTab,
     Domains: domainsTab,
@@ -138,13 +144,13 @@ function overviewTab(app) {
   });
   app.watch(() => list.show(app.workloads));
   const summary = app.view(
-    () => [app.spec, app.status],
-    () => summaryOf(app),
+    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf)],
+    async () => summaryOf(app, await readRevisions(app)),
   );
   return [section("Status", summary), section("Workloads", list)];
 }
 
-function summaryOf(app) {
+function summaryOf(app, revisions) {
   const { message, urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const { tone, word } = healthOf(app);
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
@@ -154,8 +160,8 @@ function summaryOf(app) {
     ["Version", version && h("span", { class: "mono" }, version)],
     ["Source", sourceOf(app)],
     ["Release command", app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
-    ["Latest release", currentRelease && releaseLine(app, currentRelease)],
-    ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease)],
+    ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
+    ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
     ["Last backup", lastBackupOf(app)],
     notBackedUp(app),
   ]);

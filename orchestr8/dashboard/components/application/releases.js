@@ -1,14 +1,35 @@
 // Shows an application's recent releases and the revisions to which it can roll back.
 
-import { age, h, section, status } from "../../lib/ui.js";
+import { age, api, h, section, status } from "../../lib/ui.js";
 import { muted } from "../object_parts.js";
 import { logButton, operationList, phaseTone } from "../operations.js";
+import { revisionsPath } from "../past/buttons.js";
 import { revisionList, versionOf } from "../revision_list.js";
 
-export function releaseLine(app, release) {
+/** Resolves to the revisions of each workload. They only refine `releaseLine`, so a failure gives none. */
+export const readRevisions = (app) =>
+  Promise.all(
+    app.versionedWorkloads.map((each) =>
+      api.get(revisionsPath(each)).then(
+        ({ revisions }) => revisions,
+        () => [],
+      ),
+    ),
+  );
+
+/** A release's own revision is the first that a workload has run since the release began. */
+function wasRolledBack({ startedAt }, revisions) {
+  const runs = revisions
+    .flatMap(({ createdAt, since, outcome }) => [createdAt, since].map((at) => ({ at: Date.parse(at), outcome })))
+    .filter(({ at }) => at >= Date.parse(startedAt));
+  return runs.toSorted((a, b) => a.at - b.at)[0]?.outcome === "rolled back";
+}
+
+export function releaseLine(app, release, revisionsByWorkload) {
   const { phase = "Pending", version, message, startedAt, operation } = release;
+  const isUndone = phase === "Succeeded" && revisionsByWorkload.some((each) => wasRolledBack(release, each));
   const row = [
-    status(phaseTone(phase), phase),
+    isUndone ? status("idle", "Rolled back") : status(phaseTone(phase), phase),
     version && h("span", { class: "mono" }, version),
     startedAt && muted([age(startedAt), " ago"]),
     operation && logButton(app.metadata.namespace, release, operation),
