@@ -1,6 +1,7 @@
 // The requests of the one operation that goes back (master/past/route.py), and their equivalent commands.
 
 import { api, quote } from "../../lib/ui.js";
+import { named } from "../object_parts.js";
 
 /** Dispatches "finished" whenever an operation that this tab has started ends. */
 export const rewinds = new EventTarget();
@@ -58,12 +59,11 @@ export function readPlan(target, request) {
  */
 export function commandFor({ namespace, kind, name }, request) {
   const { to, data, include } = parametersOf(request);
-  const scope = `-n ${quote(namespace)}`;
-  const named = `${kind === "database" ? "deployment" : kind}/${quote(name)} ${scope}`;
+  const subject = { kind: kind === "database" ? "deployment" : kind, metadata: { namespace, name } };
   const included = include.map((each) => ` --include ${quote(each)}`).join("");
-  if (to === "backup/latest") return `orchestr8 database restore ${quote(name)} ${scope}`;
-  if (to === "previous") return `orchestr8 rollout undo ${named}`;
-  if (to.startsWith("revision/")) return `orchestr8 rollout undo ${named} --to-revision ${to.split("/")[1]}`;
-  if (!isTime(to)) return `orchestr8 rollback ${named} --to-point ${quote(to)}${included}`;
-  return data ? `orchestr8 rollback ${named} --at ${to}${included}` : `orchestr8 revert ${named}`;
+  if (to === "backup/latest") return `orchestr8 database restore ${quote(name)} -n ${quote(namespace)}`;
+  if (to === "previous") return `orchestr8 rollout undo ${named(subject)}`;
+  if (to.startsWith("revision/")) return `orchestr8 rollout undo ${named(subject)} --to-revision ${to.split("/")[1]}`;
+  if (!isTime(to)) return `orchestr8 rollback ${named(subject)} --to-point ${quote(to)}${included}`;
+  return data ? `orchestr8 rollback ${named(subject)} --at ${to}${included}` : `orchestr8 revert ${named(subject)}`;
 }
