@@ -31,6 +31,10 @@ def serving():
     return api
 
 
+def template_of(image):
+    return {"spec": {"containers": [{"name": "main", "image": image}]}}
+
+
 async def roll_out(api, seconds, *, healthy):
     """Run the real controller to create the ReplicaSet, then set the Deployment's status."""
     moment = Moment(api.deps.clock.now(), trio.current_time())
@@ -43,7 +47,7 @@ async def roll_out(api, seconds, *, healthy):
 
 
 async def set_image(api, image, user):
-    change = {"spec": {"template": {"spec": {"containers": [{"name": "main", "image": image}]}}}}
+    change = {"spec": {"template": template_of(image)}}
     how = {"impersonate_user": user, "impersonate_group": "system:masters"}
     await api.request("PATCH", WEB, change, content_type=MERGE, **how)
 
@@ -75,8 +79,7 @@ async def test_newest_healthy_revision_is_suggested_and_rolled_back_to(autojump_
 
 def test_undone_revision_is_offered_last_although_its_pods_were_ready():
     def revision(number, **annotations):
-        template = {"spec": {"containers": [{"name": "main", "image": f"web:{number}"}]}}
-        return Revision(number, template, {"annotations": annotations}, is_current=number == 3)
+        return Revision(number, template_of(f"web:{number}"), {"annotations": annotations}, is_current=number == 3)
 
     rows = workload_revisions.revision_rows(
         [revision(1), revision(2, **{RELEASE_OUTCOME: "2:failed"}), revision(3)], []
@@ -102,22 +105,25 @@ async def test_route_requires_read_access_to_the_workload_and_its_revisions():
 
 @pytest.mark.parametrize(
     ("uses", "rolled_back"),
-    [("abc", ""), ("aba", "b"), ("abac", "b"), ("abca", "bc"), ("abcb", "c"), ("abcbd", "c"), ("abcbad", "bc")],
+    [
+        *(("abc", ""), ("aba", "b"), ("abac", "b"), ("abca", "bc"), ("abcb", "c"), ("abcbd", "c"), ("abcbad", "bc")),
+        *(("aA", ""), ("aAa", "A"), ("abA", "b"), ("abAc", "b")),
+    ],
 )
 def test_revision_was_rolled_back_if_an_older_one_followed_it_or_runs(uses, rolled_back):
-    """Each letter is one rollout of a ReplicaSet."""
+    """Each letter is one rollout of a ReplicaSet. A capital is another ReplicaSet with the same image."""
     revisions = {}
     for name in set(uses):
         *earlier, last = (str(number) for number, each in enumerate(uses, 1) if each == name)
         annotations = {DEPLOYMENT_REVISION: last, REVISION_HISTORY: ",".join(earlier)}
-        revisions[name] = Revision(int(last), {}, {"annotations": annotations}, name == uses[-1])
+        revisions[name] = Revision(int(last), template_of(name.lower()), {"annotations": annotations}, name == uses[-1])
     found = (name for name, each in revisions.items() if was_rolled_back(each, revisions.values()))
     assert "".join(sorted(found)) == rolled_back
 
 
 def test_age_of_a_controller_revision_is_its_creation_time():
     first, second, third = (
-        Revision(number, {}, {"creationTimestamp": f"2026-01-0{day}T00:00:00Z"}, number == 4)
+        Revision(number, template_of(f"db:{day}"), {"creationTimestamp": f"2026-01-0{day}T00:00:00Z"}, number == 4)
         for day, number in ((1, 3), (2, 2), (3, 4))
     )
     assert [was_rolled_back(each, (first, second, third)) for each in (first, second, third)] == [False, True, False]
