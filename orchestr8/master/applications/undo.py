@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.operation import CLAIM
+from orchestr8.applications.boundary import APPLICATION, DATABASE, Ref, Scope
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.applications.command import stop_command
@@ -20,9 +22,10 @@ from orchestr8.master.applications.steps.migration import StartCommand
 from orchestr8.master.applications.steps.undo_outcomes import RUNNING_AGAIN, STILL_RUNNING
 from orchestr8.master.operations.requested import OperationRun, is_transient
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.status.operation_checks import describe_earlier_failures, describe_outages
 from orchestr8.master.storage.restore_points import notes
-from orchestr8.master.storage.restore_points.claims import list_snapshots, snapshot_claims
+from orchestr8.master.storage.restore_points.claims import claims_of_point, list_snapshots, snapshot_claims
 
 _UNDO_SECONDS = 180.0  # at least, whatever the timeout of the release
 _LIST_SECONDS = 5.0
@@ -54,32 +57,45 @@ async def undo_release(run: OperationRun) -> str:
     writer = "the release command" if state.includes(StartCommand) else "the project's jobs"
     data = f"Changes of {writer} to data remain" if has_migrated and state.restore_point else ""
     if data and not outages:
-        workload = _point_workload(record).replace("deployment/", "deploy/")
+        workload = str(_point_workload(record)).replace("deployment/", "deploy/")
         command = f"orchestr8 rollout history {workload} -n {session.namespace}"
         data += f". For the restore point from before it: {command}"
     return ". ".join(filter(None, (outcome, data, describe_kept_options(session), outages)))
 
 
-def _point_workload(record: ReleaseRecord) -> str:
+def _point_workload(record: ReleaseRecord) -> Ref:
     """Return the workload under whose name the restore point was taken."""
     servers = (key for key in record.restarted if key[0] != "Job")
-    kind, name = record.restore_point.workload if record.restore_point else next(servers, ("Deployment", record.main))
-    return f"{kind.lower()}/{name}"
+    return Ref(*(record.restore_point.workload if record.restore_point else next(servers, ("Deployment", record.main))))
 
 
 async def repair_command(session: ReleaseSession, record: ReleaseRecord) -> str:
     """Return the command that restores the data. An application may also migrate when it starts.
 
-    It names the point, because the default one changes with the next release.
+    It names the point, because the default one changes with the next release. The damage may be in shared data, so it
+    includes that data, and names the other users.
     """
-    name, claims = _point_workload(record), snapshot_claims(session.view, session.namespace)[0]
+    view, namespace, workload = session.view, session.namespace, _point_workload(record)
+    boundaries = boundaries_in(view, namespace)
+    scope = boundaries.owner_of(workload) or Scope(APPLICATION, session.name)
+    claims, _ = snapshot_claims(view, namespace, claims_of_point(view, namespace, scope))
     if not claims:
-        return f"orchestr8 volume restore CLAIM -n {session.namespace} --from latest  # or deploy a fix"
+        return f"orchestr8 volume restore CLAIM -n {namespace} --from latest  # or deploy a fix"
+    shared = boundaries.of(scope).shared if scope.kind != DATABASE else {}
+    parts = sorted({part for each in claims if (part := shared.get(Ref(CLAIM, each.claim.metadata.name)))})
+    included = "".join(f" --include {each.name}" for each in parts)
+    cost = "discards the writes since the release began"
+    if users := sorted({str(user) for each in parts for user in each.users}):
+        cost += f", also those of {', '.join(users)}"
     listed, _ = await list_snapshots(session.deps, claims, _LIST_SECONDS)
     snapshots = notes.with_notes(each for found in listed.values() for each in found)
-    own = (each for each in snapshots if each.note["workload"] == name and notes.taken_at(each) >= record.planned_at)
+    own = (
+        each
+        for each in snapshots
+        if each.note["workload"] == str(workload) and notes.taken_at(each) >= record.planned_at
+    )
     point = f"--to-point {first.id}" if (first := min(own, key=notes.taken_at, default=None)) else "--with-data"
-    return f"orchestr8 rollback {name} -n {session.namespace} {point}  # discards the writes since the release began"
+    return f"orchestr8 rollback {workload} -n {namespace} {point}{included}  # {cost}"
 
 
 def describe_kept_options(session: ReleaseSession) -> str:

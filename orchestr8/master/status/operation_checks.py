@@ -141,7 +141,7 @@ def _check_keeps_repair(view: View, operation: Operation) -> None:
         for outage in (outage for outage in each.status.outages if outage.remedy.startswith("orchestr8 rollback ")):
             pods = view.list(Pod, namespace) if spec.parameters.get("node") else ()
             moved = claims_tied_to(_claim_of(spec), pods)
-            for claim in sorted(moved & {bound.claim.metadata.name for bound in snapshot_claims(view, namespace)[0]}):
+            for claim in (bound.claim.metadata.name for bound in snapshot_claims(view, namespace, moved)[0]):
                 raise OperationFailed(
                     f"nothing was changed, because the site {outage.host} is down, and claim {claim} would "
                     f"lose the restore point that repairs it. To give that up: orchestr8 delete operation {each.name} "

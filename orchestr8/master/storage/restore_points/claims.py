@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 import trio
@@ -52,18 +52,13 @@ def claims_of_point(view: View, namespace: str, scope: Scope) -> list[str]:
     return sorted(name for name in names if is_covered(Ref(CLAIM, name)))
 
 
-def snapshot_claims(
-    view: View, namespace: str, names: Collection[str] | None = None
-) -> tuple[list[BoundClaim], Failures]:
-    """Return the claims that support snapshots, and the reason for each other claim that has a volume.
-
-    ``names`` selects some of the namespace's claims.
-    """
+def snapshot_claims(view: View, namespace: str, names: Iterable[str]) -> tuple[list[BoundClaim], Failures]:
+    """Return the named claims that support snapshots, and the reason for each other one that has a volume."""
     supported, others = [], {}
-    for claim in view.list(PersistentVolumeClaim, namespace):
-        name = claim.metadata.name
-        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
-        if volume is None or (names is not None and name not in names):
+    for name in sorted(set(names)):
+        claim = view.get(PersistentVolumeClaim, namespace, name)
+        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim else None
+        if volume is None:
             continue
         if layout_of(volume).fs_type != BTRFS:
             others[name] = "only btrfs volumes of class disk have snapshots"
