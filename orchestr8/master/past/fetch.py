@@ -167,9 +167,9 @@ class Fetch:
     async def _delete_objects(self) -> None:
         """Delete the pod and the claim, and wait until the claim's data has left its volume."""
         claim = self._find_own(PersistentVolumeClaim)
-        objects: list[Pod | PersistentVolumeClaim | None] = [self._find_own(Pod), claim]
-        for obj in filter(None, objects):
-            await scratch.delete_object(self._client, obj)
+        for obj in (self._find_own(Pod), claim):
+            if obj is not None:
+                await scratch.delete_object(self._client, obj)
         with trio.move_on_after(_TRASH_SECONDS):
             while self._find_own(PersistentVolumeClaim) or self._has_volume(claim):  # noqa: ASYNC110 - it is brief
                 await trio.sleep(scratch.POLL_SECONDS)

@@ -56,7 +56,7 @@ def test_rollback_that_does_not_finish_is_reported_with_its_command(minutes, rea
     record |= {"fingerprint": "a:b", "snapshot": "old", "undoSnapshot": "new"}
     objects = [node("w1"), *claimed(annotations={storage.BUSY: f"{NEVER_EXPIRES} mark", ROLLBACK: json.dumps(record)})]
     assert [each.reason for each in problems(user("data"), *objects)] == reasons
-    assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)
+    assert "orchestr8 rollback deployment/app -n shop --to-point old" in why(user("data"), *objects)
 
 
 def test_files_that_changed_are_reported_with_the_fix_for_the_volume():

@@ -13,7 +13,7 @@ from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
 from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, StoredVersion
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
 from orchestr8.rpc.methods.volumes import PERIODIC_PREFIX, SnapshotInfo
-from tests.unit.master.storage.recovery.test_points import DAY, base, time, upload
+from tests.support.backup.wal_records import DAY, base, time, upload
 
 DATABASE = "db-postgres18"
 

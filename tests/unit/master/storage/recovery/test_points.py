@@ -6,24 +6,10 @@ import datetime as dt
 
 import pytest
 
-from orchestr8.backup.restic.messages import SEGMENT_BYTES, BackupRecord, ServerRun, WalBase, WalUpload
+from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import Conflict
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory, count_needed_backups
-
-DAY = 86_400
-
-
-def time(second: int) -> dt.datetime:
-    return dt.datetime.fromtimestamp(second, dt.UTC)
-
-
-def base(at: int, segment: int, run: int = 1) -> BackupRecord:
-    return BackupRecord(id=f"b{at}", at=time(at), base=WalBase(run, segment * SEGMENT_BYTES + 1))
-
-
-def upload(at: int, first: int, last: int, *runs: tuple, parent: str = "", replaces: str = "") -> WalUpload:
-    fields = {"parent": parent, "replaces": replaces, "runs": tuple(ServerRun(*each) for each in runs or [(1, at)])}
-    return WalUpload(id=f"u{at}", at=time(at), first=first, position=last * SEGMENT_BYTES + 100, **fields)
+from tests.support.backup.wal_records import DAY, base, time, upload
 
 
 def chosen(at: int, *archives: ClaimArchive) -> str:
