@@ -21,7 +21,7 @@ from orchestr8.applications.release_request import ReleaseResult
 from orchestr8.applications.restore_point import PlannedRestorePoint
 from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.applications.state import PreviousVersion, ReleaseStage, ReleaseState, Step, position_after
+from orchestr8.master.applications.state import PreviousVersion, ReleaseStage, ReleaseState, ReleaseStep, position_after
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
@@ -62,7 +62,7 @@ class ReleaseRecord(PlannerInputs, frozen=True, kw_only=True):
     site: Document | None = None
     added_sites: dict[str, Document] = {}
 
-    def to_state(self, steps: Sequence[Step]) -> ReleaseState:
+    def to_state(self, steps: Sequence[ReleaseStep]) -> ReleaseState:
         return ReleaseState(
             steps=steps,
             position=position_after(steps, self.stage),

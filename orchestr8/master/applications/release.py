@@ -19,7 +19,7 @@ from orchestr8.master.applications.record import ReleaseRecord, load_record, sto
 from orchestr8.master.applications.released_versions import record_versions_step
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
-from orchestr8.master.applications.state import PreviousVersion, Release, ReleaseStage
+from orchestr8.master.applications.state import PreviousVersion, ReleaseContext, ReleaseStage
 from orchestr8.master.applications.undo import describe_kept_options
 from orchestr8.master.applications.waiting import TemplateReplaced
 from orchestr8.master.applications.watch import read_earlier_share, watch_step
@@ -34,7 +34,7 @@ async def perform_release(run: OperationRun) -> None:
     planner = planner_for(session, session.request, record)
     state = record.to_state(planner.steps(record))
     plan = partial(planner.plan_again, state)
-    release = Release(
+    release = ReleaseContext(
         session=session,
         state=state,
         sites=sites,
@@ -78,7 +78,7 @@ async def _resume(session: ReleaseSession) -> tuple[ReleaseRecord, ReleaseSites]
     return record, sites
 
 
-async def _run_steps(release: Release) -> None:
+async def _run_steps(release: ReleaseContext) -> None:
     """Each stage has the whole timeout."""
     session, state = release.session, release.state
     for position, step in enumerate(state.steps[state.position :], state.position):

@@ -37,14 +37,14 @@ class ReleaseStage(enum.IntEnum):
     CHECKED = 6
 
 
-class Step(abc.ABC):
+class ReleaseStep(abc.ABC):
     """One action of a release. A new leader repeats all steps since the last checkpoint, which must be harmless."""
 
     @abc.abstractmethod
     def describe(self) -> str: ...
 
     @abc.abstractmethod
-    async def run(self, release: Release) -> None: ...
+    async def run(self, release: ReleaseContext) -> None: ...
 
 
 class UndoStep(abc.ABC):
@@ -59,13 +59,13 @@ class UndoStep(abc.ABC):
 
 
 @dataclass(frozen=True)
-class Checkpoint(Step):
+class Checkpoint(ReleaseStep):
     stage: ReleaseStage
 
     def describe(self) -> str:
         return f"checkpoint: {self.stage.name.lower().replace('_', ' ')}"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         release.state.position = position_after(release.state.steps, self.stage)
         await release.save()
 
@@ -94,7 +94,7 @@ class ReleaseState:
     - ``template``: the main pod template as it was written, which reveals a later change by another client.
     """
 
-    steps: Sequence[Step]
+    steps: Sequence[ReleaseStep]
     position: int
     main: str
     ingress: str
@@ -123,15 +123,15 @@ class ReleaseState:
     def previous_ingress(self) -> Document | None:
         return self.previous.find_document("Ingress", self.ingress)
 
-    def includes(self, cls: type[Step]) -> bool:
+    def includes(self, cls: type[ReleaseStep]) -> bool:
         return any(isinstance(each, cls) for each in self.steps)
 
-    def has_completed(self, cls: type[Step]) -> bool:
+    def has_completed(self, cls: type[ReleaseStep]) -> bool:
         return any(isinstance(each, cls) for each in self.steps[: self.position])
 
 
 @dataclass(kw_only=True)
-class Release:
+class ReleaseContext:
     """The context of a step in one attempt. ``plan`` plans for the present objects, and ``save`` stores the state."""
 
     session: ReleaseSession
@@ -144,5 +144,5 @@ class Release:
     ready: dict[ObjectKey, Workload] = field(default_factory=dict)
 
 
-def position_after(steps: Sequence[Step], stage: ReleaseStage) -> int:
+def position_after(steps: Sequence[ReleaseStep], stage: ReleaseStage) -> int:
     return 0 if stage == ReleaseStage.PLANNED else steps.index(Checkpoint(stage)) + 1

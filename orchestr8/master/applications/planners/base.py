@@ -19,7 +19,7 @@ from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
+from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoStep
 from orchestr8.master.applications.validation import CheckedPlan, dry_run
 from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.storage.health.deleted_claims import EarlierData
@@ -77,7 +77,7 @@ class Planner(abc.ABC):
         return await self.plan()
 
     @abc.abstractmethod
-    def steps(self, record: ReleaseRecord) -> list[Step]:
+    def steps(self, record: ReleaseRecord) -> list[ReleaseStep]:
         """Return all steps after the commit, including those that are complete."""
 
     @abc.abstractmethod

@@ -57,7 +57,7 @@ from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
+from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoStep
 from orchestr8.master.applications.steps.migration import StopDeployment
 from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
@@ -139,7 +139,7 @@ class ContainerPlanner(Planner):
             plan.main_deployment()["spec"]["replicas"] = before.spec.replicas
         return plan
 
-    def steps(self, record: ReleaseRecord) -> list[Step]:
+    def steps(self, record: ReleaseRecord) -> list[ReleaseStep]:
         return container_steps(self.request, record)
 
     def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:

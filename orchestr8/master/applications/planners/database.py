@@ -15,7 +15,7 @@ from orchestr8.master.applications.planners.schedules import database_steps
 from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.applications.state import ReleaseState, Step, UndoStep
+from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoStep
 from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 
@@ -33,7 +33,7 @@ class DatabasePlanner(Planner):
     async def plan(self) -> ReleasePlan:
         return await with_databases(self.api, ReleasePlan(), self.inputs)
 
-    def steps(self, record: ReleaseRecord) -> list[Step]:
+    def steps(self, record: ReleaseRecord) -> list[ReleaseStep]:
         return database_steps(record)
 
     def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from orchestr8.applications.plan import ObjectKey, ReleasePlan
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.master.applications.record import ReleaseRecord
-from orchestr8.master.applications.state import Checkpoint, ReleaseStage, Step
+from orchestr8.master.applications.state import Checkpoint, ReleaseStage, ReleaseStep
 from orchestr8.master.applications.steps.completion import (
     ForgetImports,
     MarkPreviousBroken,
@@ -48,7 +48,7 @@ from orchestr8.master.applications.steps.workloads import (
 )
 
 
-def container_steps(request: ReleaseRequest, record: ReleaseRecord) -> list[Step]:
+def container_steps(request: ReleaseRequest, record: ReleaseRecord) -> list[ReleaseStep]:
     edit = request.application.edit
     names = [record.main, *(each.name for each in (edit.workers if edit else ()))]
     titles = {("Deployment", name): name for name in names}
@@ -78,7 +78,7 @@ def container_steps(request: ReleaseRequest, record: ReleaseRecord) -> list[Step
     ]
 
 
-def database_steps(record: ReleaseRecord) -> list[Step]:
+def database_steps(record: ReleaseRecord) -> list[ReleaseStep]:
     titles = {("Deployment", each.name): each.name for each in record.databases}
     return [
         *_save_data(record),
@@ -94,7 +94,9 @@ def database_steps(record: ReleaseRecord) -> list[Step]:
     ]
 
 
-def project_steps(plan: ReleasePlan, record: ReleaseRecord, *, retries_pods: bool, is_preview: bool) -> list[Step]:
+def project_steps(
+    plan: ReleasePlan, record: ReleaseRecord, *, retries_pods: bool, is_preview: bool
+) -> list[ReleaseStep]:
     """Admission refuses other clients' changes to a project, so the previous version is not read again.
 
     The site is written last, because it may move to a service that is not ready before.
@@ -106,10 +108,10 @@ def project_steps(plan: ReleasePlan, record: ReleaseRecord, *, retries_pods: boo
     needed = [key for key in titles if key in prerequisites]
     first = needed if record.runs_command else []
 
-    def wait_for_dependencies(key: ObjectKey) -> Sequence[Step]:
+    def wait_for_dependencies(key: ObjectKey) -> Sequence[ReleaseStep]:
         return [WaitForDependencies(services[key])] if key in services and services[key].depends_on else []
 
-    def start(keys: Iterable[ObjectKey]) -> Iterator[Step]:
+    def start(keys: Iterable[ObjectKey]) -> Iterator[ReleaseStep]:
         for key in keys:
             # The old pods of a prerequisite must not get the requests that are held meanwhile.
             is_stopped = record.breaks_previous and key == plan.main_key
@@ -147,7 +149,7 @@ def project_steps(plan: ReleasePlan, record: ReleaseRecord, *, retries_pods: boo
     ]
 
 
-def _save_data(record: ReleaseRecord) -> Iterator[Step]:
+def _save_data(record: ReleaseRecord) -> Iterator[ReleaseStep]:
     if record.restore_point:  # a backup takes long, so the old pod serves meanwhile
         yield BackUpClaims()
     if record.restored:  # the restore point must have this data
@@ -158,7 +160,7 @@ def _save_data(record: ReleaseRecord) -> Iterator[Step]:
         yield TakeRestorePoint(record.restore_point)
 
 
-def _write_workload(record: ReleaseRecord, key: ObjectKey, *, retries_pods: bool = True) -> Iterator[Step]:
+def _write_workload(record: ReleaseRecord, key: ObjectKey, *, retries_pods: bool = True) -> Iterator[ReleaseStep]:
     if key not in record.restarted:
         yield from _only_if(retries_pods, RetryFailedPods(key))
     elif key[0] == "Job":  # it may be a migration
@@ -166,17 +168,17 @@ def _write_workload(record: ReleaseRecord, key: ObjectKey, *, retries_pods: bool
     yield WriteWorkload(key)
 
 
-def _roll_out(titles: dict[ObjectKey, str]) -> list[Step]:
+def _roll_out(titles: dict[ObjectKey, str]) -> list[ReleaseStep]:
     """A workload may crash while a later one starts, so the earlier ones are checked again."""
     keys = list(titles)
     return [*map(WaitForWorkload, (*keys, *keys[:-1])), WriteSite(), ReportRollout(titles)]
 
 
-def _announce_databases(record: ReleaseRecord, warned: Collection[str]) -> Iterator[Step]:
+def _announce_databases(record: ReleaseRecord, warned: Collection[str]) -> Iterator[ReleaseStep]:
     for each in record.databases:
         yield from _only_if(("Secret", each.name) in record.created, RestartClients(each.name))
         yield from _only_if(each.name in warned, WarnAboutBackups(each.name))
 
 
-def _only_if(condition: object, *steps: Step) -> Sequence[Step]:
+def _only_if(condition: object, *steps: ReleaseStep) -> Sequence[ReleaseStep]:
     return steps if condition else ()

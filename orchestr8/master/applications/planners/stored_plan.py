@@ -9,7 +9,7 @@ from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.planners.schedules import project_steps
 from orchestr8.master.applications.record import ReleaseRecord
 from orchestr8.master.applications.session import ReleaseSession
-from orchestr8.master.applications.state import Step
+from orchestr8.master.applications.state import ReleaseStep
 from orchestr8.master.applications.waiting import WorkloadWaiter
 from orchestr8.master.clones.record import find_production
 
@@ -24,7 +24,7 @@ class StoredPlanner(Planner):
         assert self.inputs.project is not None
         return self.inputs.project
 
-    def steps(self, record: ReleaseRecord) -> list[Step]:
+    def steps(self, record: ReleaseRecord) -> list[ReleaseStep]:
         is_preview = bool(find_production(self.api.view, self.api.namespace))
         return project_steps(self.stored_plan, record, retries_pods=self.retries_pods, is_preview=is_preview)
 

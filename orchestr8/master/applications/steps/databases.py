@@ -14,20 +14,20 @@ from orchestr8.applications.plan import object_key
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.applications import rollout
 from orchestr8.master.applications.followers import other_workloads
-from orchestr8.master.applications.state import Release, Step
+from orchestr8.master.applications.state import ReleaseContext, ReleaseStep
 from orchestr8.master.volume_rules.backup_target import read_target
 
 
-class WaitForDatabases(Step):
+class WaitForDatabases(ReleaseStep):
     def describe(self) -> str:
         return "wait for the databases that are starting"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await rollout.wait_for_databases(release.session)
 
 
 @dataclass(frozen=True)
-class RestartClients(Step):
+class RestartClients(ReleaseStep):
     """Restart the workloads that still have the password of a deleted database of this name."""
 
     database: str
@@ -35,7 +35,7 @@ class RestartClients(Step):
     def describe(self) -> str:
         return f"restart the clients of database/{self.database}"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session = release.session
         started = str(session.run.operation.obj.metadata.creation_timestamp)  # a new leader restarts nothing twice
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: started}}}}}
@@ -53,13 +53,13 @@ class RestartClients(Step):
 
 
 @dataclass(frozen=True)
-class WarnAboutBackups(Step):
+class WarnAboutBackups(ReleaseStep):
     database: str
 
     def describe(self) -> str:
         return f"say how well database/{self.database} is protected"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session = release.session
         deployment = await session.find("Deployment", self.database)
         if deployment is None or (database := Database.of(deployment)) is None:

@@ -15,28 +15,28 @@ from orchestr8.master.applications import command, rollout
 from orchestr8.master.applications.claims import create_with_data
 from orchestr8.master.applications.last_served import has_served, with_last_served_version
 from orchestr8.master.applications.restore_points import back_up_claims, take_snapshots
-from orchestr8.master.applications.state import PreviousVersion, Release, Step
+from orchestr8.master.applications.state import PreviousVersion, ReleaseContext, ReleaseStep
 from orchestr8.master.applications.typed import as_type, with_spec
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
-class BackUpClaims(Step):
+class BackUpClaims(ReleaseStep):
     def describe(self) -> str:
         return "back up the claims that have no snapshots"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await back_up_claims(release.session, await release.plan())
         release.session.start_timeout()
 
 
 @dataclass(frozen=True)
-class RestoreClaims(Step):
+class RestoreClaims(ReleaseStep):
     data: Mapping[str, EarlierData]
 
     def describe(self) -> str:
         return f"create {', '.join(f'pvc/{name}' for name in self.data)} with earlier data"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         for each in (await release.plan()).shared:
             kind, name = object_key(each)
             if kind == CLAIM and name in self.data:
@@ -45,13 +45,13 @@ class RestoreClaims(Step):
 
 
 @dataclass(frozen=True)
-class StopDeployment(Step):
+class StopDeployment(ReleaseStep):
     name: str
 
     def describe(self) -> str:
         return f"stop deployment/{self.name}"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session = release.session
         await session.run.write(stops_target=release.state.previous.has_served, main_workload=self.name)
         await session.edit(Deployment, self.name, partial(with_spec, replicas=0))
@@ -59,7 +59,7 @@ class StopDeployment(Step):
 
 
 @dataclass(frozen=True)
-class TakeRestorePoint(Step):
+class TakeRestorePoint(ReleaseStep):
     """Only a release that migrates has this step. For any other, the change of an image takes the point."""
 
     point: PlannedRestorePoint
@@ -67,43 +67,43 @@ class TakeRestorePoint(Step):
     def describe(self) -> str:
         return "take a restore point"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         if await take_snapshots(release.session, await release.plan(), self.point):
             release.session.skip_automatic_snapshots()
             release.state.restore_point = self.point
 
 
-class StartCommand(Step):
+class StartCommand(ReleaseStep):
     def describe(self) -> str:
         return "start the release command"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await command.start_command(release.session, (await release.plan()).main_deployment())
 
 
-class WaitForCommand(Step):
+class WaitForCommand(ReleaseStep):
     def describe(self) -> str:
         return "wait for the release command"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await command.wait_for_command(release.session)
 
 
-class RemoveCommand(Step):
+class RemoveCommand(ReleaseStep):
     def describe(self) -> str:
         return "remove the pod of the release command"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await command.stop_command(release.session)
 
 
-class RefreshPrevious(Step):
+class RefreshPrevious(ReleaseStep):
     """Other clients may have changed the objects since the commit, and an undo must not discard that."""
 
     def describe(self) -> str:
         return "read the previous version again"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session, state = release.session, release.state
         documents, served = [], state.previous.has_served
         for document in state.previous.documents:

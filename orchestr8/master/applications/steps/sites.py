@@ -14,42 +14,42 @@ from orchestr8.applications.objects import Document
 from orchestr8.master.applications import rollout
 from orchestr8.master.applications.pods import main_container_of
 from orchestr8.master.applications.site import ReleaseSites
-from orchestr8.master.applications.state import Release, Step
+from orchestr8.master.applications.state import ReleaseContext, ReleaseStep
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed
 
 
-class WriteSiteEarly(Step):
+class WriteSiteEarly(ReleaseStep):
     """An Ingress that loses a name waits, because another namespace could take that name before an undo."""
 
     def describe(self) -> str:
         return "write the site, unless it loses a host name"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         state = release.state
         waits = state.previous.has_served and removes_host(state.hosts, state.previous_ingress)
         await release.writer.write(lambda plan: (each for each in plan.site if each["kind"] != "Ingress" or not waits))
 
 
-class WriteSite(Step):
+class WriteSite(ReleaseStep):
     def describe(self) -> str:
         return "write the site"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         await release.writer.write(lambda plan: plan.site)
 
 
-class WaitForServiceRules(Step):
+class WaitForServiceRules(ReleaseStep):
     def describe(self) -> str:
         return "wait until the old pods get no requests"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         if release.state.previous.has_served and not _is_scaled_to_zero(release):
             await rollout.wait_for_service_rules(release.session)
 
 
 @dataclass(frozen=True)
-class CheckSite(Step):
+class CheckSite(ReleaseStep):
     """``health_advice`` says how to declare a health check. ``other_sites`` has the name and host of more Ingresses."""
 
     health_advice: str
@@ -58,7 +58,7 @@ class CheckSite(Step):
     def describe(self) -> str:
         return "check the site"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session, state, sites = release.session, release.state, release.sites
         if not sites.host or _is_scaled_to_zero(release):
             return
@@ -74,7 +74,7 @@ class CheckSite(Step):
             await end_outage(session.deps, session.namespace, sites.host)
         state.result = replace(state.result, site=report, added_sites=added)
 
-    async def _check_added_hosts(self, release: Release) -> dict[str, Document]:
+    async def _check_added_hosts(self, release: ReleaseContext) -> dict[str, Document]:
         """A name that was served before must not fail the release, as its DNS record may have moved elsewhere."""
         session, state, sites = release.session, release.state, release.sites
         known = (sites.host, *ingress_hosts(state.previous_ingress))
@@ -90,11 +90,11 @@ class CheckSite(Step):
         return added
 
 
-class PrintAddress(Step):
+class PrintAddress(ReleaseStep):
     def describe(self) -> str:
         return "print the address, unless there is a site"
 
-    async def run(self, release: Release) -> None:
+    async def run(self, release: ReleaseContext) -> None:
         session, main = release.session, release.ready[release.state.main_key]
         if release.sites.host or _is_scaled_to_zero(release):
             return
@@ -105,12 +105,12 @@ class PrintAddress(Step):
         session.run.print(RESULT, text)
 
 
-def _is_scaled_to_zero(release: Release) -> bool:
+def _is_scaled_to_zero(release: ReleaseContext) -> bool:
     main = release.ready.get(release.state.main_key)
     return isinstance(main, Deployment) and not main.spec.replicas
 
 
-def _has_health_check(release: Release) -> bool:
+def _has_health_check(release: ReleaseContext) -> bool:
     """An open port says nothing about the application's health."""
     main = release.ready.get(release.state.main_key)
     probe = main_container_of(main).readiness_probe if main is not None else None
