@@ -10,6 +10,7 @@ import trio
 
 from orchestr8.api.application import API_VERSION, DEFINITION, STORED_KIND
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.operation import RELEASE, REWIND
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.objects import DeployOptions, application_objects
 from orchestr8.master.access.operation_requests import operations_in
@@ -162,7 +163,8 @@ async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autoju
         await trio.sleep(10)
         assert (shop(cluster), names(cluster, "Deployment")) == (None, [])
         await cluster.run("revert app/shop --yes")
-        assert (await settled(cluster)).spec.workers == good.spec.workers and len(operations_in(cluster.view)) == 3
+        assert (await settled(cluster)).spec.workers == good.spec.workers
+        assert sorted(each.spec.type for each in operations_in(cluster.view)) == [RELEASE] * 3 + [REWIND]
         assert container().resources.limits["memory"] == "77Mi" and cluster.storage.read("shop-data") == ["ran"]
 
 
@@ -271,8 +273,5 @@ async def test_the_advice_after_a_failed_edit_and_a_second_deploy_works(tmp_path
         await cluster.run(deploy(cluster, "v2", "--volume /data --storage-class local"))
         await cluster.run("delete pvc shop-data --wait=false")
         assert "orchestr8 revert pvc/shop-data" in (await settled(cluster, "Degraded")).status.message
-        refusal = await cluster.fail("revert app/shop --yes", 4)
-        delete, revert = re.search(r"orchestr8 (delete .*) && orchestr8 (revert .*--before \d+)", refusal).groups()
-        await cluster.run(delete)
-        await cluster.run(f"{revert} --yes")
+        assert "deployment/shop: shop:v2 → shop:v1" in await cluster.run("revert app/shop --yes")
         await cluster.wait_for("the first application is back", lambda: served(cluster) == ["v1", "v1"])

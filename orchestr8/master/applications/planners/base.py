@@ -22,6 +22,7 @@ from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoStep
 from orchestr8.master.applications.validation import CheckedPlan, dry_run
 from orchestr8.master.applications.waiting import WorkloadWaiter
+from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.storage.health.deleted_claims import EarlierData
 
 
@@ -60,6 +61,7 @@ class Planner(abc.ABC):
 
     async def check(self, plan: ReleasePlan) -> CheckedPlan:
         """Guard the data, and send every change as a dry run."""
+        check_calls(self.api.view, self.api.namespace, self.request.application.calls or ())
         manifests = (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live)
         new = [codec.from_builtins(CLAIM, each) for each in manifests]
         used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
