@@ -197,11 +197,11 @@ async def roll_back_with_data(owner: Owner, kind: str = "deploy") -> None:
     owner.has_risked_schema, known = True, len(restored)
     owner.discards += (discards := [Discard(store, set()) for store in STORES])
     result = await owner.expect(
-        f"rollback {kind}/shop --with-data --yes",
+        f"rollback {kind}/shop --with-data --include database/{DATABASE} --yes",
         lambda: restored[known:] and owner.suits_schema(owner.site("shop")),
-        operations.ROLLBACK,
+        operations.REWIND,
     )
-    until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.ROLLBACK]
+    until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.REWIND]
     for each in discards:
         points = [set(lines) for lines in restored[known:] if _is_database(lines) == (each.store == DATABASE)]
         each.kept, each.until = (set.intersection(*points), until) if points else (set(), 0)

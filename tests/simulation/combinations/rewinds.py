@@ -47,7 +47,8 @@ async def rewind(owner: Owner, change: str, seconds: str) -> None:
 
     owner.has_risked_schema = True  # the wiki shares the database, and keeps its version
     owner.discards += discards
-    result = await owner.expect(f"rollback app/shop --at {at.isoformat()} --yes", is_rewound, REWIND)
+    line = f"rollback app/shop --at {at.isoformat()} --include database/db --yes"
+    result = await owner.expect(line, is_rewound, REWIND)
     is_unchanged = "are as before" in " ".join(result.output.split())
     for each in discards:
         each.until = 0 if is_unchanged else trio.current_time() if result.exit_code else owner.succeeded_at[REWIND]

@@ -105,13 +105,7 @@ async def rollback(shop):
 
 
 async def with_data(shop):
-    if not shop.site.project:
-        await shop.run("rollback app/shop --with-data --yes")
-        return
-    refusal = await shop.cluster.fail("rollback app/shop --with-data --yes", 4)
-    services, data = refusal.partition("first: orchestr8 ")[2].split(" && orchestr8 ")
-    await shop.run(services)
-    await shop.run(f"{data} --yes")
+    await shop.run(f"rollback app/shop --with-data --include database/{DATABASE} --yes")
 
 
 async def rewind(shop):

@@ -8,7 +8,7 @@ Add each new entrance to entrances.py. The required outcomes are:
   Nothing is undone.)
 - A failing migration: The same, and the new version never starts.
 - A migration that breaks the previous version: The report says that the site is down, and `rollback --with-data`
-  repairs it. (`compose up`: It does not check the site, and the services must be rolled back first.)
+  repairs it. (`compose up`: It does not check the site.)
 - A lost client, or a killed leader: The release finishes, and its migration runs once.
 - A half-copied Docker volume: The release is refused, and no process or data changes.
 - A claim with data in the trash: The release is refused, and no empty claim is created.
@@ -130,13 +130,8 @@ async def destructive_migration(subject):
     """The new version crashes, and the old one has lost its column. Only a restore point from before can help."""
     report = await subject.release(subject.new_version("crash", "breaks"))
     assert not report.has_succeeded and subject.good.column_line not in subject.owner.read(DATABASE), report.text
-    cluster, repair = subject.owner.cluster, "rollback app/shop --with-data --yes"
-    if subject.is_like_docker:
-        advice = (await cluster.fail(repair, 4)).partition("Roll back the services first: ")[2]
-        await cluster.shell(f"{advice} --yes")
-    else:
-        assert f"{subject.site.host} is down" in report.text, report.text
-        await cluster.run(repair)
+    assert subject.is_like_docker or f"{subject.site.host} is down" in report.text, report.text
+    await subject.owner.cluster.run("rollback app/shop --with-data --yes")
     await subject.check_serves(subject.good)
 
 

@@ -78,11 +78,12 @@ def test_advice_takes_a_project_back_across_a_breaking_migration(perform):
     async def story(owner):
         before = owner.version("wiki")
         await deploy(owner, "--rehearse", migration="breaks", passes=True)
-        owner.discards += [Discard(store, set()) for store in ("db", "shop")]
+        owner.discards.append(Discard("db", set()))
         refusal = await owner.cluster.fail("rollback app/wiki --with-data --yes", 4)
-        for line in re.findall(r"orchestr8 ([^&]+)", refusal):
-            result = await owner.attempt(f"{line} --yes --wait")
-            assert not result.exit_code, result.output
+        result = await owner.attempt(
+            f"rollback app/wiki --with-data --yes {re.search('--include [a-z/]+', refusal)[0]}"
+        )
+        assert not result.exit_code, result.output
         assert owner.version("wiki") is owner.version("wiki-worker") is before
 
     perform(story, "wiki=command")

@@ -7,6 +7,7 @@ import pytest
 from orchestr8.api.operation import WATCH
 from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.master.access.operation_requests import operations_in
+from tests.simulation.combinations.actions import delete_wiki
 from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.programs import BUG, OK
@@ -55,6 +56,7 @@ def test_a_database_follows_its_tag(perform):
         cluster = owner.cluster
         (tag,) = images(cluster, "db")
         newer = move(cluster, 2, tag)
+        await delete_wiki(owner, "app")  # updates leave a shared database alone
         await cluster.patch("app shop", updates={"everySeconds": 60})
         await finish_update(cluster, 1)
         assert images(cluster, "db") == [newer]
@@ -73,6 +75,7 @@ def test_a_database_stays_with_its_c_library(perform):
     async def story(owner):
         cluster = owner.cluster
         (tag,), pods = images(cluster, "db"), [each.metadata.uid for each in cluster.pods("db-")]
+        await delete_wiki(owner, "app")  # updates leave a shared database alone
         await cluster.patch("app shop", updates={"everySeconds": 60})
         others = {"glibc 2.41": "glibc 2.41", "/lib/ld-musl-x86_64.so.1": "musl", "": "an unknown C library"}
         for number, (output, name) in enumerate(others.items(), 1):
