@@ -52,10 +52,10 @@ class Shop:
         for address in (*node_addresses, self.address):
             wait_for_response(address, HOST)
 
-    def deploy(self, *options: str) -> None:
+    def deploy(self, *options: str, image: str = SHOP_IMAGE) -> None:
         self.version += 1
         version = f"--env=VERSION={self.version}"
-        self.cli("deploy", "--name=shop", f"--image={SHOP_IMAGE}", version, "--timeout=25m", *options)
+        self.cli("deploy", "--name=shop", f"--image={image}", version, "--timeout=25m", *options)
 
     def query(self, sql: str) -> str:
         return self.cli("exec", "deploy/db", "--", "psql", "-U", "app", "-Atc", sql)
