@@ -22,11 +22,11 @@ def fetch_revisions(cluster: Cluster, item: ResourceRef) -> Row:
 
 
 def print_revisions(rows: list[Row]) -> None:
-    printing.TextTable(["Revision", "Healthy", "Images", "Author", "Age", "Change-Cause"]).show(
+    printing.TextTable(["Revision", "Healthy", "Version", "Author", "Age", "Change-Cause"]).show(
         [
             f"{row['number']} (current)" if row["isCurrent"] else row["number"],
             _format_health(row),
-            ",".join(row["images"]),
+            row["version"],
             row["author"] or "unknown",
             printing.age_of(row["since"]) if row["since"] else "unknown",
             row["changeCause"],

@@ -37,7 +37,7 @@ from orchestr8.errors import BadRequest, NotFound
 with_data_option = click.option(
     "--with-data",
     is_flag=True,
-    help="Also restore the namespace's disk volumes to their state before the bad image first ran. "
+    help="Also restore the application's volumes and databases to their state before the bad image first ran. "
     "Requires permission to patch the workload and to delete the namespace's claims.",
 )
 to_point_option = click.option(
@@ -89,7 +89,7 @@ def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions,
 def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, revision: int | None) -> None:
     """List the revisions and restore points of a workload.
 
-    A restore point is a snapshot of the namespace's disk volumes, with the images that ran when it was taken.
+    A restore point is a snapshot of an application's disk volumes, with the images that ran when it was taken.
     """
     selected = selected_workloads(cluster, what, selection)
     items = (
@@ -229,6 +229,8 @@ def undo_rollouts(
             changed.append(item)
             continue
         if interactive and not to_revision and len(workloads := all_workloads(cluster, [item])) == 1:
+            if not dry_run:
+                check_no_release(cluster, workloads[0])
             rows = revision_picker.fetch_revisions(cluster, workloads[0])
             if lists_revisions:
                 revision_picker.print_revisions(rows["revisions"])
@@ -265,8 +267,7 @@ def _roll_back(cluster: Cluster, item: ResourceRef, number: int, *, dry_run: boo
     if dry_run:
         revision_picker.print_template_diff(workload, rollback_target(cluster, item, workload, number))
         return
-    if item.resource.kind == "Deployment":
-        check_no_release(cluster, item)
+    check_no_release(cluster, item)
     if workload["spec"].get("paused"):
         raise BadRequest(
             f"{item.text} is paused; resume it first: "

@@ -56,6 +56,8 @@ def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> l
 
 def check_no_release(cluster: Cluster, item: ResourceRef) -> None:
     """Raise Conflict before a rollback asks its questions. The master checks again when it gets the change."""
+    if item.resource.kind != "Deployment":
+        return
     with contextlib.suppress(Forbidden):
         for each in unfinished_releases(cluster, item.namespace, item.name):
             if each.get("status", {}).get("committed") or not each["spec"].get("cancel"):
