@@ -44,7 +44,7 @@ async def plan_history(
     revisions = await read_revisions(api)
     if revisions.is_full and at < revisions.complete_since:
         api.warn("the history has overflowed since then, so changes may be missing from this list")
-    then, now = await read_version(api, at), NamespaceVersion(api)
+    then, now = await read_version(api, at, is_undo=is_undo), NamespaceVersion(api)
     earlier, present = then.boundaries(), now.boundaries()
     plan = new_plan(api, subject, moment, parameters, earlier)
     members, later = (

@@ -16,7 +16,15 @@ import msgspec
 import trio
 
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import CLAIM, RESULT, WARNING, RewindParameters, ServedBefore, undo_rewind_command
+from orchestr8.api.operation import (
+    CLAIM,
+    RESULT,
+    REWIND_POINT_PREFIX,
+    WARNING,
+    RewindParameters,
+    ServedBefore,
+    undo_rewind_command,
+)
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.applications.boundary import APPLICATION, DATABASE, Ref, Scope
@@ -240,7 +248,7 @@ class _Rewind:
             await api.deps.store.read_barrier()
             revisions = {key: _find_revision(api, key, name) for key, name in state.revisions}
             return [*template_changes(api, revisions, [key for key in state.keys if key not in revisions], then)]
-        version = await read_version(api, time_of(state.to))
+        version = await read_version(api, time_of(state.to), is_undo=state.to.startswith(REWIND_POINT_PREFIX))
         found = [await find_change(api, key, (wanted := version.find(key)) and then(wanted)) for key in state.keys]
         return [each for each in found if each is not None]
 

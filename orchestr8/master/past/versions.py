@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Mapping
 
 import msgspec
 
 from orchestr8.api.meta import controller_of
 from orchestr8.api.operation import CLAIM
-from orchestr8.applications.boundary import MEMBER_KINDS, REFERRING_KINDS, Boundaries, Outline, Ref, outline_of
+from orchestr8.applications.boundary import (
+    MEMBER_KINDS,
+    REFERRING_KINDS,
+    WORKLOAD_KINDS,
+    Boundaries,
+    Outline,
+    Ref,
+    outline_of,
+)
 from orchestr8.applications.clone import ISSUED_MARKS
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.applications.objects import Document, annotations_of
@@ -17,6 +26,7 @@ from orchestr8.manifests import export
 from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.history.access import Reader
+from orchestr8.master.history.entry import DELETED, HistoryEntry
 from orchestr8.master.history.ledger import Ledger
 from orchestr8.master.history.recorder import History
 from orchestr8.master.past.stopping import resumed
@@ -64,6 +74,13 @@ class NamespaceVersion:
 
         return Boundaries([*(outline(key) for key, json in self.json.items() if json), *self._jobs])
 
+    def keep_mounted(self, deleted_claims: Mapping[Key, bytes]) -> None:
+        """Add the missing claims that a workload names. A StatefulSet creates those of its templates by itself."""
+        missing = {key: json for key, json in deleted_claims.items() if not self.json.get(key)}
+        workloads = (json for key, json in self.json.items() if missing and json and key.kind in WORKLOAD_KINDS)
+        used = {ref for json in workloads for ref in outline_of(msgspec.json.decode(json)).uses}
+        self.json |= {key: json for key, json in missing.items() if Ref(CLAIM, key.name) in used}
+
     def is_generated(self, key: Key) -> bool:
         found = self.find(key)
         return found is not None and (
@@ -90,17 +107,24 @@ async def read_revisions(api: RequesterApi) -> Ledger:
     return history.revisions
 
 
-async def read_version(api: RequesterApi, at: dt.datetime) -> NamespaceVersion:
-    """Return the objects at a time. Each one is as its first later change found it."""
+async def read_version(api: RequesterApi, at: dt.datetime, *, is_undo: bool) -> NamespaceVersion:
+    """Return the objects at a time. Each one is as its first later change found it.
+
+    The history dates a deletion by its request, but a claim lasts as long as pods use it. A deleted claim therefore
+    counts if a workload still mounts it, except in an undo, which returns only what a rewind has set aside.
+    """
     await api.deps.store.read_barrier()
     version = NamespaceVersion(api)
     revisions = await read_revisions(api)
     millis = int(at.timestamp() * 1000)
     reader = Reader(api.may, api.view, revisions, None)
     turn = TimeSlice(api.deps.clock.processor_seconds)
+    last_of_claims: dict[Key, HistoryEntry] = {}
     for entry in revisions.in_namespace(api.namespace):
         await turn.pause_if_due()
         if (key := entry.key).kind not in MEMBER_KINDS or entry.unix_millis < millis:
+            if key.kind == CLAIM and not is_undo:
+                last_of_claims.setdefault(key, entry)
             continue
         version.json[key] = entry.before
         version.errors.pop(key, None)
@@ -114,6 +138,7 @@ async def read_version(api: RequesterApi, at: dt.datetime) -> NamespaceVersion:
                 f"the history of {label_of(key)} has overflowed, and lacks its version of that time: choose a time "
                 f"from before that series of changes, or from {since:%Y-%m-%d %H:%M:%S %z} on"
             )
+    version.keep_mounted({key: e.before for key, e in last_of_claims.items() if e.reason == DELETED and reader.sees(e)})
     return version
 
 

@@ -194,6 +194,18 @@ async def test_deleted_application_has_a_timeline_and_returns_with_its_deleted_c
         assert (served(cluster), cluster.storage.read(FILES)) == (["v2"], ["v1", "v2", "v2"])
 
 
+@pytest.mark.parametrize("command", ["revert app/shop", "rollback app/shop --at {at}"])
+async def test_claim_that_was_deleted_while_in_use_returns_with_its_application(shop, command, autojump_clock):
+    async with shop() as cluster:
+        await cluster.run(f"delete pvc/{FILES} --wait=false")
+        at = await settled_time(cluster)
+        await trio.sleep(2)
+        await cluster.run("delete app/shop")
+        await trio.sleep(5)
+        assert f"Claim {FILES} is restored from" in await cluster.run(f"{command.format(at=at)} --yes")
+        assert (served(cluster), cluster.storage.read(FILES)) == (["v1"], ["v1", "v1"])
+
+
 async def test_release_that_was_rolled_back_is_never_suggested(shop, autojump_clock):
     async with shop() as cluster:
         for version in ("v2", "v3"):
