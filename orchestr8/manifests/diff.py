@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,6 +13,7 @@ from orchestr8.manifests.user_fields import Document, authored_part
 _NAMED_FIELDS = 3
 _VALUE_CHARS = 80
 _HIDDEN = "***"
+_VARIABLE = re.compile(r"\.containers\[[^]]+\]\.env\[(.+)\]$")
 
 
 def mask_secrets(before: Document | None, after: Document | None) -> tuple[Document | None, Document | None]:
@@ -38,9 +40,12 @@ def as_yaml_pair(before: Document | None, after: Document | None) -> tuple[str, 
     return yaml_values.dump(old) if old else "", yaml_values.dump(new) if new else ""
 
 
-def summary(before: Document, after: Document) -> str:
-    """Summarise the first few changed fields in one line, such as ``spec.replicas: 2 → 3``."""
-    changes = list(_changes("", *_comparable(before, after)))
+def summary(before: Document, after: Document, *, names_variables: bool = False) -> str:
+    """Summarise the first few changed fields in one line, such as ``spec.replicas: 2 → 3``.
+
+    With ``names_variables``, a container's variable is one field, which has its name in place of its path.
+    """
+    changes = list(_changes("", *_comparable(before, after), names_variables=names_variables))
     more = len(changes) - _NAMED_FIELDS
     return "; ".join(changes[:_NAMED_FIELDS]) + (f"; and {more} more" if more > 0 else "")
 
@@ -49,19 +54,31 @@ def _comparable(before: Document | None, after: Document | None) -> tuple[Docume
     return mask_secrets(before and authored_part(before), after and authored_part(after))
 
 
-def _changes(path: str, before: Any, after: Any) -> Iterator[str]:
+def _changes(path: str, before: Any, after: Any, *, names_variables: bool) -> Iterator[str]:
     if before == after:
         return
+    if names_variables and (variable := _VARIABLE.search(path)):
+        path, before, after = f"variable {variable[1]}", _value_of(before), _value_of(after)
+        if before == after:
+            yield f"{path} changed"
+            return
     old, new = _members(before), _members(after)
     if old is not None and new is not None and (old or new):
         for step in {**old, **new}:
-            yield from _changes(f"{path}{step}".removeprefix("."), old.get(step), new.get(step))
+            yield from _changes(
+                f"{path}{step}".removeprefix("."), old.get(step), new.get(step), names_variables=names_variables
+            )
     elif after is None:
         yield f"{path} removed"
     elif before is None:
         yield f"{path}: {_short(after)}" if _short(after) else f"{path} added"
     else:
         yield f"{path}: {_short(before)} → {_short(after)}" if _short(before) and _short(after) else f"{path} changed"
+
+
+def _value_of(variable: Document | None) -> str | None:
+    """A value from another object, such as a Secret, counts as hidden."""
+    return None if variable is None else _HIDDEN if "valueFrom" in variable else variable.get("value", "")
 
 
 def _members(value: Any) -> dict[str, Any] | None:

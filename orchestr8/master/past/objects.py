@@ -93,7 +93,7 @@ def describe_change(before: Document, after: Document) -> str:
     if before["kind"] in WORKLOAD_KINDS and images_in(before) != images_in(after):
         old, new = document_version(before), document_version(after)
         return f"{old} → {new}" if old != new else f"another build of {new}"
-    return diff.summary(before, after)
+    return diff.summary(before, after, names_variables=True)
 
 
 def document_version(workload: Document) -> str:
