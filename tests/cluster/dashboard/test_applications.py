@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 import yaml
 from playwright.sync_api import expect
@@ -70,11 +68,13 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         suggested = admin.get_by_role("option", name="(suggested)").get_attribute("value")
         admin.get_by_label("Go back to").select_option(suggested)
         plan = " ".join(cli("rollback", "app/notes", "--with-data", "--dry-run").split())
-        for pattern in (r"returns to revision \d+: \S+ → web:\d", r"restore point from before the change to \S+"):
-            expect(admin.get_by_role("dialog")).to_contain_text(re.search(pattern, plan)[0])
+        # The failed release may have changed the data, but it has left web:2 running.
+        expect(admin.get_by_role("dialog")).to_contain_text(point := "from before the change to busybox:1.")
+        expect(admin.get_by_role("dialog")).not_to_contain_text("returns to revision")
+        assert point in plan and "returns to revision" not in plan
 
         button(head, "Roll back").click()
-        versions = dialog.get_by_role("group", name="Only the version").get_by_role("option")
+        versions = dialog.locator("optgroup[label='Only the version'] option")
         expect(versions).to_contain_text(["web:1", "failed release"])
         expect(dialog).to_contain_text("web:2 → web:1")
         button(go_back(tab, "Roll back", "notes was rolled back."), "Close").click()
@@ -95,7 +95,7 @@ def test_change_is_rewound_from_the_timeline(cluster, visit):
         tab = visit("member", "apps/rewound/notes")
         cluster.cli("set", "env", "app/notes", "MODE=blue", "-n", here.name)
         open_tab(tab, "Timeline")
-        expect(row(tab, "Timeline", "blue")).to_contain_text("releasedeployment/notes: web:1, ")
+        expect(row(tab, "Timeline", "blue")).to_contain_text("deployment/notes: web:1, variable MODE: red → blue")
         tab.check_accessibility()
         button(row(tab, "Timeline", "blue"), "Rewind to before").click()
         dialog = tab.page.get_by_role("dialog")

@@ -11,6 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
+from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import until
 from tests.cluster.dashboard.people import MEMBER_BINDING, login_link
 from tests.cluster.dashboard.workload_pages import button, fact, go_back, open_tab, row, submit
@@ -33,6 +34,15 @@ def _visit_from_india(visit, api, page):
 
 def _command_line(cluster, here):
     return lambda line: Databases(cluster, here).run(*shlex.split(line)).strip()
+
+
+def _only_pod(here, application):
+    """Return the name of the application's pod, once earlier pods have ended."""
+    path = f"{here.path('Pod')}?labelSelector={APPLICATION_LABEL}%3D{application}"
+    (pod,) = until(
+        f"{application} has one pod", lambda: here.api.items(path), holds=lambda pods: len(pods) == 1, seconds=120
+    )
+    return pod["metadata"]["name"]
 
 
 def _type_time(within, time):
@@ -58,7 +68,7 @@ def test_application_goes_back_beside_a_neighbour_that_writes_and_shares_a_part(
             run(f"{DEPLOY} --name {name} --image {WEB}")
             run(f"set env deploy/{name} --from configmap/theme")
             run(f"rollout status deploy/{name}")
-        (blog,) = here.live_pods("blog", 1)
+        blog = _only_pod(here, "blog")
         write_post()
         run("exec app/shop -- sh -c 'echo intact > /data/rows'")
         run(f"deploy --name shop --image {WEB2}")
@@ -76,10 +86,11 @@ def test_application_goes_back_beside_a_neighbour_that_writes_and_shares_a_part(
         button(dialog, "Cancel").click()
 
         # The finalizer holds the operation while it stops the pods.
-        (pod,) = (each["metadata"]["name"] for each in here.live_pods("shop", 1))
+        pod = _only_pod(here, "shop")
         here.patch("Pod", pod, {"metadata": {"finalizers": ["example.org/hold"]}})
         button(release, "Rewind to before").click()
         expect(dialog).to_contain_text("web:2 → web:1")
+        expect(dialog).to_contain_text("The data returns to the restore point from before the change to web:2.")
         expect(dialog).to_contain_text(re.compile(r"writes since [^.]*GMT\+5:30 are set aside"))
         dialog.get_by_label("Set these writes aside").check()
         button(dialog, "Rewind").click()
@@ -133,11 +144,18 @@ def test_application_goes_back_beside_a_neighbour_that_writes_and_shares_a_part(
         go_back(tab, "Rewind", "shop was rewound.")
         assert colour() == "red"
         assert run("exec app/blog -- cat /data/posts").split() == posts
-        assert [each["metadata"]["uid"] for each in here.live_pods("blog", 1)] == [blog["metadata"]["uid"]]
+        assert _only_pod(here, "blog") == blog
 
 
 def test_deleted_application_returns_with_its_deleted_claim(cluster, visit):
     with space(cluster.api, "attic") as here:
+
+        def restore_claim(note):
+            tab.go("history/attic/persistentvolumeclaim/notes-data")
+            button(page, "Restore").first.click()
+            expect(dialog.locator(".notice")).to_contain_text(note)
+            page.keyboard.press("Escape")
+
         run = _command_line(cluster, here)
         here.create(MEMBER_BINDING)
         run(f"{DEPLOY} --name notes --image {WEB}")
@@ -147,7 +165,7 @@ def test_deleted_application_returns_with_its_deleted_claim(cluster, visit):
         here.delete("PersistentVolumeClaim", "notes-data")
         button(head, "Delete").click()
         submit(tab, "Delete")
-        gone(here, "PersistentVolumeClaim", "notes-data")
+        gone(here, "PersistentVolumeClaim", "notes-data", seconds=120)
 
         page.get_by_role("link", name="recent deletions").click()
         deletion = page.get_by_role("listitem").filter(has_text="application notes")
@@ -164,15 +182,14 @@ def test_deleted_application_returns_with_its_deleted_claim(cluster, visit):
         button(go_back(tab, "Restore", "notes was restored."), "Close").click()
         expect(fact(tab, "Health")).to_contain_text("Healthy")
         assert run("exec app/notes -- cat /data/rows") == "kept"
+        restore_claim("The claim notes-data was created again and keeps its present data.")
 
         run("delete app/notes")
         here.delete("PersistentVolumeClaim", "notes-data")
-        gone(here, "PersistentVolumeClaim", "notes-data")
+        gone(here, "PersistentVolumeClaim", "notes-data", seconds=120)
         until("the data is in the trash", Databases(cluster, here).trash, holds=lambda it: "notes-data" in it)
         run(f"{DEPLOY} --name notes --image {WEB} --deleted-data ignore")
-        tab.go("history/attic/persistentvolumeclaim/notes-data")
-        button(page, "Restore").first.click()
-        expect(dialog.locator(".notice.warn")).to_contain_text("trash")
+        restore_claim("To restore the deleted data: orchestr8 volume restore notes-data -n attic --from ")
 
 
 def test_files_older_than_the_database_are_named_and_the_database_is_restored_alone(cluster, visit, people, garage):
