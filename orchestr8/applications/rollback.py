@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.applications.boundary import application_of
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.edited_objects import unmount
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths, mounts_by_path, persistent_mounts
@@ -64,9 +65,9 @@ def keep_data(restored: Document, before: Document) -> None:
 
 
 def restored_template(workload: Document, revision: Revision) -> Document:
-    """Return the pod template that an application's workload gets in a rollback to this revision."""
+    """Return the pod template that a workload gets in a rollback to this revision."""
     restored = copy.deepcopy(workload | {"spec": workload["spec"] | {"template": revision.template}})
-    if workload["kind"] == "Deployment":
+    if workload["kind"] == "Deployment" and application_of(workload["metadata"].get("labels") or {}):
         keep_data(restored, workload)
     return dict(restored["spec"]["template"])
 

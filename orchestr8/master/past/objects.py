@@ -156,7 +156,11 @@ def template_changes(
     def follow(main: Document, live: Document) -> Document:
         return then(updated_follower(resumed(live), main))
 
-    changes = [TemplateChange(key, read(key), partial(restore, each), each.number) for key, each in revisions.items()]
+    changes = [
+        TemplateChange(key, live, partial(restore, each), each.number)
+        for key, each in revisions.items()
+        if restored_template(live := read(key), each) != live["spec"]["template"]  # it may only lack a volume
+    ]
     for key in followers:
         followed = Key("Deployment", key.namespace, read(key)["metadata"].get("labels", {}).get(FOLLOWS, ""))
         if revision := revisions.get(followed):

@@ -8,7 +8,7 @@ import msgspec
 
 from orchestr8.api.operation import CLAIM, RewindParameters
 from orchestr8.api.workloads.revision_list import Document
-from orchestr8.applications.boundary import Ref, application_of
+from orchestr8.applications.boundary import Ref
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.rollback import restored_template
 from orchestr8.manifests import yaml_values
@@ -132,11 +132,7 @@ def _database_in(api: RequesterApi, plan: RewindPlan, claim: str) -> str:
 
 async def _describe_template(plan: RewindPlan, change: TemplateChange) -> TemplatePreview:
     live, revision = change.live, (plan.moment.revisions or {})[Ref(change.key.kind, change.key.name)]
-    is_application = application_of(live["metadata"].get("labels") or {})
-    both: tuple[Document, ...] = (
-        live["spec"]["template"],
-        restored_template(live, revision) if is_application else revision.template,
-    )
+    both: tuple[Document, ...] = (live["spec"]["template"], restored_template(live, revision))
     present, earlier = await run_in_thread_if_large(
         len(msgspec.json.encode(both)), lambda: [*map(yaml_values.dump, both)]
     )

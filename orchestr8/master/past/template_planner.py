@@ -11,7 +11,7 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.compose.file_versions import rollback_warnings
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.past.data import by_claim
 from orchestr8.master.past.objects import template_changes
@@ -83,4 +83,4 @@ def _check_revision(api: RequesterApi, workload: notes.Workload, revision: Revis
 def check_not_paused(workload: notes.Workload) -> None:
     if isinstance(workload, Deployment) and workload.spec.paused:
         name, namespace = notes.name_of(workload), workload.metadata.namespace
-        raise BadRequest(f"{name} is paused; resume it first: orchestr8 rollout resume {name} -n {namespace}")
+        raise Conflict(f"{name} is paused; resume it first: orchestr8 rollout resume {name} -n {namespace}")

@@ -48,8 +48,6 @@ async def test_services_of_a_release_are_rolled_back_together(tmp_path, autojump
         assert "no earlier revision" in await cluster.fail("rollout undo app/shop -n shop", 3)
 
         await deploy(cache=4, mail=1, web=4)
-        refusal = await cluster.fail("rollback app/shop -n shop --with-data --yes", 4)
         assert running() == "cache:4 mail:1 web:4" and "4" in cluster.storage.read("data", "shop")
-        for line in re.findall(r"orchestr8 ([^&]+)", refusal):
-            await cluster.run(f"{line} --yes --wait")
+        await cluster.run("rollback app/shop -n shop --with-data --yes --wait")
         assert running() == "cache:1 mail:1 web:1" and cluster.storage.read("data", "shop").count("4") == 0

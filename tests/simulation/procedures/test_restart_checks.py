@@ -124,7 +124,9 @@ async def test_rollback_to_a_built_image_that_is_gone_is_refused(tmp_path, autoj
         await cluster.run(f"set image deploy/shop shop={cluster.push('localhost/default/shop:0123456789abcdef')}")
         await cluster.run("rollout status deploy/shop")
         await cluster.run(deploy(cluster, "v2"))
-        message = await refusal(cluster, "rollback deploy/shop --with-data --to-revision 2 --yes")
+        uid = pod_of(cluster).metadata.uid
+        message = await cluster.fail("rollback deploy/shop --with-data --to-revision 2 --yes", 4)
+        assert "nothing was changed" in message and pod_of(cluster).metadata.uid == uid
         assert "no longer has this built image" in message and "orchestr8 deploy DIRECTORY --name shop" in message
 
 

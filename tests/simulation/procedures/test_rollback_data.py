@@ -29,7 +29,8 @@ async def test_a_container_keeps_its_volume_and_database(tmp_path, autojump_cloc
         await cluster.run(f"deploy --image {cluster.push('registry.test/blog:1')} --volume /data")
         await cluster.run(deploy(cluster, "v1", script=writer("/data")))
         await cluster.run(deploy(cluster, "v2", f"{VOLUME} --database db", script=writer("/data")))
-        plan = json.loads(await cluster.run("get --raw /orchestr8/v1/revisions/default/deployments/shop/1"))
+        route = "/orchestr8/v1/rewind/default/app/shop?to=revision/1&data=false"
+        (plan,) = json.loads(await cluster.run(f"get --raw '{route}'"))["templates"]
         assert "shop:v1" in plan["earlier"] and "shop-data" in plan["earlier"] and "DATABASE_URL" in plan["earlier"]
 
         assert "need them: -e VERSION deployment" in await cluster.fail("rollback app/shop --yes --wait", 0)
@@ -49,7 +50,7 @@ async def test_a_database_can_still_be_removed_and_an_idle_rollback_says_so(tmp_
 
         await cluster.run(deploy(cluster, "v1"))
         await cluster.run(deploy(cluster, "v1", VOLUME))
-        assert "the same template as the current one" in await cluster.fail("rollback app/shop --yes", 0)
+        assert "app/shop has this revision's template already" in await cluster.run("rollback app/shop --yes")
         assert mounts(cluster) == {"/data": "shop-data"}
 
 

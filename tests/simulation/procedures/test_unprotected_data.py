@@ -139,4 +139,4 @@ async def test_rollback_with_data_names_what_it_leaves(start, autojump_clock):
         await cluster.run(deploy(cluster, "v2"))
         printed = await say(cluster, "rollback app/shop --with-data --yes")
         assert printed.count(PLACE) == 2 and "and its data" not in printed
-        assert "with only these claims: shop-data" in printed
+        assert "app/shop went back only in part: deployment/shop to revision 2 (shop:v1), claim shop-data to" in printed

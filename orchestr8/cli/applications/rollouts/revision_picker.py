@@ -63,12 +63,10 @@ def choose_revision(item: ResourceRef, listing: Row, *, asks: bool) -> int:
 
 def print_template_diff(workload: dict[str, Any], revision: Revision) -> None:
     """Print the diff between the current pod template and that of a revision."""
-    from orchestr8.applications.boundary import application_of
     from orchestr8.applications.rollback import restored_template
     from orchestr8.manifests import yaml_values
 
-    is_application = application_of(workload["metadata"].get("labels") or {})
-    restored = restored_template(workload, revision) if is_application else revision.template
+    restored = restored_template(workload, revision)
     current, target = (yaml_values.dump(each) for each in (workload["spec"]["template"], restored))
     printing.print_difference(current, target, "current", f"revision {revision.number}")
     if current == target:
