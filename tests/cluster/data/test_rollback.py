@@ -7,8 +7,8 @@ import pytest
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import postgres
-from tests.cluster.lab.host import CommandFailed
 from tests.cluster.lab.registry import WEB, WEB2
+from tests.cluster.lab.segment import LabFailed
 from tests.cluster.manifests import container, deployment, service
 from tests.cluster.space import Object, Space
 from tests.cluster.volumes.objects import claim
@@ -48,7 +48,7 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     query("insert into users values ('bob')")
 
     command = ["rollback", "deploy/app", "-n", space.name, "--with-data"]
-    with pytest.raises(CommandFailed, match="pvc/data is left as it is, because deployment/db also uses it"):
+    with pytest.raises(LabFailed, match="pvc/data is left as it is, because deployment/db also uses it"):
         cluster.cli(*command, "--yes")
     command += ["--include", "pvc/data"]
     plan = cluster.cli(*command, check=False)  # there is no terminal, so this only shows the plan
