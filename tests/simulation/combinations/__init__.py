@@ -1,9 +1,10 @@
 """A search for actions that fail together.
 
 A seed generates a *scenario*: about six overlapping actions, such as deploys, pushes, edits of an Application, moves,
-drains and cancellations. A quarter of the scenarios also kill the leader or cut a worker's power, and a tenth have a
-load balancer's delays. Meanwhile, a client writes to two sites that share a database; one also has a volume. About a
-third of the sites are Compose projects with a worker, which migrate with a Job (`shop=job`) or a release command
+drains, previews, ways back and cancellations. A quarter of the scenarios also kill the leader or cut a worker's power,
+and a tenth have a load balancer's delays. Meanwhile, a client writes to three sites in one namespace. The shop and the
+wiki share a database, and the blog (`blog=yes`) has its own. The shop and the blog also have volumes. About a third of
+the shops and wikis are Compose projects with a worker, which migrate with a Job (`shop=job`) or a release command
 (`shop=command`).
 
     make simulate LEVEL=combinations SEEDS=200                              # about 5 CPU seconds for each seed
@@ -17,13 +18,15 @@ Seeds with the same `setup=` share the cluster's setup, and the search forks aft
 Each run checks these properties:
 
 1. Every acknowledged write is in the database and the volume exactly once. A restore or a rollback with data may
-   discard only earlier writes that its backup or snapshot lacks.
+   discard only earlier writes that its backup lacks, or that came after the time that it states.
 2. No request fails, and no release command loses its database, except in the cases below.
 3. Every reported success is true. At the end, `status` has a failure if and only if a site does not answer, and
    `get apps` calls exactly the answering sites healthy.
 4. Every command ends, and every site answers. No operation, lock, hold, cordon, stopped workload or unready pod
    remains.
 5. A version that the owner has rolled back does not return with a change of an option.
+6. An action on one application changes nothing of another: its objects, processes, data, restore points or requests.
+   A shared database goes back only if it is included, and a preview or rehearsal copies only its application.
 
 Requests may fail for these reasons, until the first response after the stated end:
 
@@ -32,7 +35,7 @@ Requests may fail for these reasons, until the first response after the stated e
   owner has deployed again if that release had no pods to try.
 - A breaking migration, or a restore of the database. Sites: those that lack their column, and only for that reason.
   End: the owner has deployed again at the end.
-- Scaling to zero, or deleting the application. Sites: its own, or all for the database. End: it is scaled up.
+- Scaling to zero, or deleting the application. Sites: its own, or those of the database. End: it is back.
 - A drain or reboot. Sites: those with the only copy of a volume on that node. End: the node is uncordoned.
 - Deleting a pod whose volume is on a cordoned or tainted node. Sites: those that need the volume. End: the cordon or
   taint is removed.
@@ -41,8 +44,8 @@ The last three are the only *explicit orders to stop*. A cordon, a taint, an edi
 is not one.
 
 HAProxy, PostgreSQL, the application, git and the builder are models. The proxy acts only on the configuration, holds
-and Service rules that its worker has written. The search has no replicated volumes, floating address, previews or
-quotas, and its masters are not rebooted.
+and Service rules that its worker has written. The search has no replicated volumes, floating address, quotas or
+archive of PostgreSQL, and its masters are not rebooted.
 """
 
-from tests.simulation.combinations import bind_mounts, holds, image_volumes, rewinds  # noqa: F401 - they add actions
+from tests.simulation.combinations import bind_mounts, holds, image_volumes, previews, rewinds  # noqa: F401 - actions

@@ -3,6 +3,8 @@
 To add an action, write a function with ``@action``. Each parameter of the decorator lists the choices for one
 argument, starting with the simplest, which shrinking prefers. Use ``owner.expect`` to say what a success means. Only an
 injected fault or an explicit order to stop may use ``owner.excusing``; the package docstring lists them.
+
+An action may change the applications and databases that its arguments or ``changes`` name, and no others.
 """
 
 from __future__ import annotations
@@ -24,15 +26,18 @@ from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
-from tests.simulation.combinations.owner import NAMESPACE, Discard, Owner
+from tests.simulation.combinations.discards import Discard
+from tests.simulation.combinations.neighbours import APPLICATIONS, EVERYTHING, HOSTS
+from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.programs import BUG, DATABASE, Version
 from tests.simulation.combinations.proxies import NO_POD
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 
 APPS, STORES, NODES = ("shop", "wiki"), ("shop", DATABASE), ("w1", "w2")
 WORKLOADS = (*APPS, DATABASE)
 CHANGES = ("good", "adds", "breaks", "crash", "500", "migration", "breaks+500")  # migrations and flaws of a Version
 OPERATIONS = ("deploy", "move", "restore", "upgrade-database", "clone", "drain", "reboot")
+WAYS_BACK = ("rewind", "roll-back-with-data", "restore-database")
 KINDS = ("deploy", "app")  # a command names either the Deployment or the Application
 SECONDS = ("5", "20", "45")
 
@@ -43,18 +48,23 @@ class Action(NamedTuple):
     weight: int
     follows: tuple[str, ...]
     is_crash: bool
+    changes: tuple[str, ...] = EVERYTHING
 
 
 ACTIONS: dict[str, Action] = {}
 
 
 def action(
-    *choices: tuple[str, ...], weight: int = 1, follows: tuple[str, ...] = (), is_crash: bool = False
+    *choices: tuple[str, ...],
+    weight: int = 1,
+    follows: tuple[str, ...] = (),
+    is_crash: bool = False,
+    changes: tuple[str, ...] = (),
 ) -> Callable:
     """Register an action. If it does little by itself, ``follows`` lists actions of which one is put before it."""
 
     def register(perform: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
-        ACTIONS[perform.__name__.replace("_", "-")] = Action(perform, choices, weight, follows, is_crash)
+        ACTIONS[perform.__name__.replace("_", "-")] = Action(perform, choices, weight, follows, is_crash, changes)
         return perform
 
     return register
@@ -117,7 +127,7 @@ def _target(kind: str, name: str) -> str:
     return f"{'deploy' if name == DATABASE else kind}/{name}"
 
 
-@action(APPS, CHANGES, weight=5)
+@action(APPLICATIONS, CHANGES, weight=6)
 async def deploy(owner: Owner, app: str, change: str) -> None:
     if owner.site(app).is_deleted:
         return
@@ -127,7 +137,7 @@ async def deploy(owner: Owner, app: str, change: str) -> None:
     _check_report(owner, version, result.output)
 
 
-@action(CHANGES, weight=2)
+@action(CHANGES, weight=2, changes=("shop",))
 async def push(owner: Owner, change: str) -> None:
     """Push to the branch that the shop follows. The cluster finds the commit by polling."""
 
@@ -168,7 +178,7 @@ async def apply_app(owner: Owner, app: str, change: str) -> None:
             owner.report("untrue success: apply", f"{image} was never released")
 
 
-@action(("deploy", "expose"))
+@action(("deploy", "expose"), changes=("shop",))
 async def add_host(owner: Owner, command: str) -> None:
     """Give the shop another host name. Its client notices if the first one is lost."""
     owner.world.happened["host names"] += 1
@@ -186,37 +196,17 @@ async def add_host(owner: Owner, command: str) -> None:
         await owner.expect(f"{line} --host {host}", is_served, operations.RELEASE)
 
 
-@action(APPS, KINDS, follows=("deploy", "apply-app"))
-async def roll_back(owner: Owner, app: str, kind: str = "deploy") -> None:
-    await owner.attempt(f"rollout undo {kind}/{app}")
-
-
-@action(KINDS, follows=("deploy", "push"))
-async def roll_back_with_data(owner: Owner, kind: str = "deploy") -> None:
-    restored = owner.cluster.storage.restored_snapshots
-    owner.has_risked_schema, known = True, len(restored)
-    owner.discards += (discards := [Discard(store, set()) for store in STORES])
-    result = await owner.expect(
-        f"rollback {kind}/shop --with-data --include database/{DATABASE} --yes",
-        lambda: restored[known:] and owner.suits_schema(owner.site("shop")),
-        operations.REWIND,
-    )
-    until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.REWIND]
-    for each in discards:
-        points = [set(lines) for lines in restored[known:] if _is_database(lines) == (each.store == DATABASE)]
-        each.kept, each.until = (set.intersection(*points), until) if points else (set(), 0)
-
-
-def _is_database(lines: list[str]) -> bool:
-    return bool(lines) and lines[0].startswith("version ")
+@action(APPLICATIONS, KINDS, ("undo", "rollback"), weight=2, follows=("deploy", "apply-app"))
+async def roll_back(owner: Owner, app: str, kind: str = "deploy", command: str = "undo") -> None:
+    await owner.attempt(f"rollout undo {kind}/{app}" if command == "undo" else f"rollback {kind}/{app} --yes")
 
 
 @action(WORKLOADS, ("2", "0", "3"), SECONDS[:2], KINDS)
 async def scale(owner: Owner, name: str, replicas: str, seconds: str, kind: str = "deploy") -> None:
-    """Scale a workload, and later back. Zero is an order to stop its site, or all sites if it is the database."""
+    """Scale a workload, and later back. Zero is an order to stop its site, or the sites that use the database."""
 
     def is_stopped(site: Site, outcome: str) -> bool:
-        return replicas == "0" and site.namespace == NAMESPACE and name in (site.app, DATABASE)
+        return replicas == "0" and site.namespace == NAMESPACE and name in (site.app, site.database)
 
     with owner.excusing(is_stopped):
         if not (await owner.attempt(f"scale {_target(kind, name)} --replicas {replicas}")).exit_code:
@@ -229,7 +219,7 @@ async def edit(owner: Owner, name: str, kind: str = "deploy") -> None:
     await owner.attempt(f"set env {_target(kind, name)} EDITED_AT={trio.current_time():.0f}")
 
 
-@action(weight=2, follows=("upgrade-database",))
+@action(weight=2, follows=("upgrade-database",), changes=(DATABASE,))
 async def reapply_database(owner: Owner) -> None:
     """Apply the saved manifest of the database. The owner knows that it is outdated once its claim is gone."""
     claim = json.loads(owner.database_manifest)["spec"]["template"]["spec"]["volumes"][0]["persistentVolumeClaim"]
@@ -257,7 +247,7 @@ async def delete_pod(owner: Owner, name: str) -> None:
         await owner.wait_until(lambda: node not in _cordoned(owner))
 
 
-@action(KINDS)
+@action(KINDS, changes=("wiki",))
 async def delete_wiki(owner: Owner, kind: str = "deploy") -> None:
     """The database must stay, even if the wiki's file names it."""
     (site := owner.site("wiki")).is_deleted = True
@@ -318,7 +308,8 @@ async def restore(owner: Owner, store: str) -> None:
     line = f"volume restore {owner.claim(store)} --from {record.id} --yes"
     result = await owner.expect(line, lambda: known & set(owner.read(store)) == _writes_in(lines), operations.RESTORE)
     discard.until = trio.current_time() if result.exit_code else owner.succeeded_at[operations.RESTORE]
-    broken = [each.host for each in owner.live_sites() if each.namespace == NAMESPACE and not owner.suits_schema(each)]
+    users = (each for each in owner.live_sites() if (each.namespace, each.database) == (NAMESPACE, DATABASE))
+    broken = [each.host for each in users if not owner.suits_schema(each)]
     if store == DATABASE and broken and not (result.exit_code or owner.unfinished() or _says_down(result.output)):
         owner.report("untrue success: the restored database does not suit a site", ", ".join(broken))
 
@@ -327,7 +318,7 @@ def _writes_in(lines: list[str]) -> set[str]:
     return {each for each in lines if not each.startswith(("column ", "version "))}
 
 
-@action(weight=2)
+@action(weight=2, changes=(DATABASE,))
 async def upgrade_database(owner: Owner) -> None:
     version = int(owner.claim(DATABASE)[-2:]) + 1
 
@@ -361,7 +352,7 @@ async def clone(owner: Owner, fate: str) -> None:
         await owner.insist(f"delete namespace {copy.namespace} --ignore-not-found")
 
 
-@action(("oldest", "newest"), ("cancel", "delete"), weight=3, follows=OPERATIONS)
+@action(("oldest", "newest"), ("cancel", "delete"), weight=3, follows=(*OPERATIONS, *WAYS_BACK))
 async def cancel(owner: Owner, which: str, how: str) -> None:
     running = sorted(owner.unfinished(), key=lambda each: each.obj.metadata.created_seconds)
     if not running:
@@ -428,7 +419,7 @@ def _has_taint(owner: Owner, node: str, key: str) -> bool:
     return any(each.key == key for each in owner.cluster.view.get(Node, "", node).spec.taints)
 
 
-@action(NODES, SECONDS[:2], weight=2)
+@action(NODES, SECONDS[:2], weight=2, changes=(HOSTS,))
 async def drain(owner: Owner, node: str, seconds: str) -> None:
     with _emptying(owner, node):
         await owner.expect(f"drain {node} --ignore-daemonsets", lambda: _is_empty(owner, node), "Drain")
@@ -451,7 +442,7 @@ async def add_balancer(owner: Owner) -> None:
     await owner.insist(f"patch clustersettings cluster --type merge -p '{change}'")
 
 
-@action(NODES)
+@action(NODES, changes=(HOSTS,))
 async def reboot(owner: Owner, node: str) -> None:
     worker = owner.world.workers[node]
     boot_id = worker.host.boot_id
@@ -469,7 +460,7 @@ async def reboot(owner: Owner, node: str) -> None:
         await _wait_for_evictions(owner, node)
 
 
-@action(NODES)
+@action(NODES, changes=(HOSTS,))
 async def open_window(owner: Owner, node: str) -> None:
     """Install updates on a host, and open the maintenance window. A host reboots only once in each."""
     if owner.world.happened["actions: open-window"] > 1:
@@ -485,7 +476,7 @@ async def open_window(owner: Owner, node: str) -> None:
         await owner.wait_for_operations()
 
 
-@action(SECONDS[:2], is_crash=True)
+@action(SECONDS[:2], is_crash=True, changes=(HOSTS,))
 async def kill_leader(owner: Owner, seconds: str) -> None:
     if not all(each.running for each in owner.world.masters.values()):
         return  # the quorum would be lost
@@ -497,7 +488,7 @@ async def kill_leader(owner: Owner, seconds: str) -> None:
         await owner.wait_for_operations()
 
 
-@action(NODES, SECONDS, is_crash=True)
+@action(NODES, SECONDS, is_crash=True, changes=(HOSTS,))
 async def cut_power(owner: Owner, node: str, seconds: str) -> None:
     if not (worker := owner.world.workers[node]).running:
         return

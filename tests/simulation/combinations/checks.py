@@ -32,6 +32,7 @@ _RED_SECONDS = 240  # an error rate counts as high after three minutes
 async def check_end(owner: Owner) -> None:
     """Check the cluster after the last command has returned."""
     await owner.wait_until(lambda: not owner.unfinished(), _RECOVERY_SECONDS)
+    owner.neighbours.check()
     if broken := [each for each in owner.live_sites() if _is_broken_by_owner(owner, each)]:
         await _check_status(owner, down=broken)
         await _migrate_again(owner, broken)
@@ -44,6 +45,7 @@ async def check_end(owner: Owner) -> None:
     await _check_status(owner, down)
     await _check_applications(owner, down)
     _check_writes(owner)
+    owner.neighbours.check()
     for step in pending_steps(owner.cluster.view):
         owner.report("an object was written in the shape of an earlier release", "/".join(step.writes[0].key))
 
@@ -57,6 +59,7 @@ def _is_broken_by_owner(owner: Owner, site: Site) -> bool:
 async def _migrate_again(owner: Owner, sites: list[Site]) -> None:
     """Repair the owner's own mistake. Only a person can choose between the data and the version."""
     for site in sites:
+        owner.neighbours.touch(site.app)
         await owner.attempt(deploy_command(owner.images, site, owner.images.new_version(site.app)))
 
 

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from tests.simulation.combinations.images import PORT, Images, dockerfile
-from tests.simulation.combinations.programs import DATABASE, RELEASE_COMMAND, WORKER_COMMAND, Version
+from tests.simulation.combinations.programs import RELEASE_COMMAND, WORKER_COMMAND, Version
 from tests.simulation.combinations.sites import Site
 
 JOB, COMMAND = "job", "command"  # how a project migrates: with a service that exits, or with its release command
@@ -14,7 +14,7 @@ JOB, COMMAND = "job", "command"  # how a project migrates: with a service that e
 
 def first_options(site: Site) -> str:
     """Return the options of the first `deploy`. A project has them in its file."""
-    options = f"--host {site.host} --port {PORT} --database {DATABASE} --release-command {RELEASE_COMMAND}"
+    options = f"--host {site.host} --port {PORT} --database {site.database} --release-command {RELEASE_COMMAND}"
     volume = " --volume /data:64Mi --storage-class disk" if site.has_volume else ""
     return "" if site.project else options + volume
 
@@ -38,7 +38,7 @@ def compose_file(site: Site, image: str, **main_keys: object) -> str:
     worker = code | {"command": [WORKER_COMMAND], "restart": "always"}
     main = code | {"expose": [PORT], "restart": "always", "depends_on": [site.worker], **main_keys}
     database = {"engine": "postgres", "storage_class": "disk"}
-    settings = {"hosts": [site.host], "service": site.app, "databases": {DATABASE: database}}
+    settings = {"hosts": [site.host], "service": site.app, "databases": {site.database: database}}
     project = {"services": {site.app: main, site.worker: worker}, "x-orchestr8": settings}
     if site.has_volume:
         main["volumes"], project["volumes"] = [f"{site.app}-data:/data"], {f"{site.app}-data": {}}
@@ -56,7 +56,7 @@ def application(site: Site, image: str) -> dict[str, Any]:
         "source": {"image": image},
         "hosts": [site.host],
         "port": PORT,
-        "databases": {"DATABASE_URL": DATABASE},
+        "databases": {"DATABASE_URL": site.database},
         "releaseCommand": RELEASE_COMMAND,
     }
     if site.has_volume:

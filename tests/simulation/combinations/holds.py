@@ -6,7 +6,8 @@ import trio
 
 from tests.simulation.combinations.actions import action
 from tests.simulation.combinations.descriptions import source_files
-from tests.simulation.combinations.owner import NAMESPACE, Owner
+from tests.simulation.combinations.owner import Owner
+from tests.simulation.combinations.sites import NAMESPACE
 
 OPTIONS = ("variable", "timer")
 
@@ -27,7 +28,7 @@ def _option(owner: Owner, app: str, name: str) -> str:
     return f"-e CHANGED_AT={trio.current_time():.0f}"
 
 
-@action(OPTIONS, weight=2, follows=("push",))
+@action(OPTIONS, weight=2, follows=("push",), changes=("shop",))
 async def change_branch_option(owner: Owner, option: str) -> None:
     """Roll the shop back, and deploy its URL with another option."""
     await trio.sleep(13)  # until the cluster has found the push
@@ -35,7 +36,7 @@ async def change_branch_option(owner: Owner, option: str) -> None:
         await owner.attempt(f"deploy https://git.test/shop.git -n {NAMESPACE} {_option(owner, 'shop', option)}")
 
 
-@action(OPTIONS)
+@action(OPTIONS, changes=("wiki",))
 async def change_directory_option(owner: Owner, option: str) -> None:
     """Deploy a directory as the wiki, roll that back, and deploy the same directory with another option."""
     if (site := owner.site("wiki")).is_deleted:

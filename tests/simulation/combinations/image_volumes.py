@@ -8,7 +8,7 @@ from tests.simulation.combinations.descriptions import deploy_command
 from tests.simulation.combinations.owner import Owner
 
 
-@action(("nested", "ephemeral"))
+@action(("nested", "ephemeral"), changes=("shop",))
 async def declare_volume(owner: Owner, kind: str) -> None:
     """The shop's image declares its volume's path and a second one. Later images drop both."""
     if (site := owner.site("shop")).is_deleted:

@@ -45,10 +45,11 @@ def _manifest(number: int) -> bytes:
 
 
 class Images:
-    """Create it before the world starts. Each application's repository has one branch, whose commit is a version."""
+    """Create it before the world starts. Each application's repository has a branch, whose commit is a version."""
 
     def __init__(self, cluster: SimulatedCluster, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.versions: list[Version] = []
+        self.other_branches: dict[str, str] = {}  # their commits
         self._cluster, self._home = cluster, home
         self._branches: dict[str, Version] = {}
         for worker in cluster.world.workers.values():
@@ -70,6 +71,7 @@ class Images:
         monkeypatch.setattr(BuildService, "_find_context", AsyncMock(return_value=home))  # for a build that must wait
         monkeypatch.setattr(BuildService, "_clean", AsyncMock(return_value=0))
         monkeypatch.setattr("orchestr8.master.sources.git.newest_object_id", self._read_branch)
+        monkeypatch.setattr("orchestr8.master.sources.git.matching_branches", self._list_branches)
         monkeypatch.setattr("orchestr8.master.applications.checkout.fetched_commit", self._fetch)
         monkeypatch.setattr("orchestr8.master.applications.checkout.pack_commit", _pack)
         monkeypatch.setattr("orchestr8.master.applications.checkout.load_commit_project", _load_project)
@@ -99,10 +101,14 @@ class Images:
             (directory / name).write_text(text)
         return directory.name
 
-    def commit(self, version: Version, files: dict[str, str]) -> str:
-        """Push the version to its branch, and return the repository's URL."""
+    def commit(self, version: Version, files: dict[str, str], branch: str = "") -> str:
+        """Push the version to the default branch or to another one, and return the repository's URL."""
         self.check_out(version, files)
-        self._branches[url := f"https://git.test/{version.app}.git"] = version
+        url = f"https://git.test/{version.app}.git"
+        if branch:
+            self.other_branches[branch] = commit_id(version)
+        else:
+            self._branches[url] = version
         return url
 
     def find_version(self, image: str) -> Version | None:
@@ -118,6 +124,10 @@ class Images:
     async def _read_branch(self, spec: SourceSpec, *_: object) -> str:
         await trio.sleep(0.1)
         return commit_id(self._branches[spec.url])
+
+    async def _list_branches(self, *_: object) -> dict[str, str]:
+        await trio.sleep(0.1)
+        return dict(self.other_branches)
 
     @asynccontextmanager
     async def _fetch(self, spec: SourceSpec, secret: object, guard: object, commit: str) -> AsyncIterator[tuple]:

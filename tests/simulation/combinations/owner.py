@@ -6,7 +6,6 @@ import contextlib
 import math
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,20 +13,21 @@ import pytest
 import trio
 from click.testing import Result
 
-from orchestr8.api.operation import SUCCEEDED, Operation
+from orchestr8.api.operation import REWIND, SUCCEEDED, Operation
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from tests.simulation.combinations import sites
+from tests.simulation.combinations.discards import Discard, Rewinds
 from tests.simulation.combinations.images import Images
+from tests.simulation.combinations.neighbours import Neighbours
 from tests.simulation.combinations.programs import NO_DATABASE, OK, Program, Programs, Version
 from tests.simulation.combinations.proxies import Proxies
 from tests.simulation.combinations.scenario import Scenario
-from tests.simulation.combinations.sites import Client, Excuse, Request, Site
+from tests.simulation.combinations.sites import NAMESPACE, Client, Excuse, Request, Site
 from tests.simulation.procedures.harness import SimulatedCluster
 
-NAMESPACE = "default"
 _INSIST_SECONDS = 3.0
 
 
@@ -36,15 +36,6 @@ class Finding(NamedTuple):
 
     kind: str
     details: str
-
-
-@dataclass(eq=False)
-class Discard:
-    """A request to replace a store's data: writes from before ``until`` may be missing unless they are in ``kept``."""
-
-    store: str
-    kept: set[str]
-    until: float = math.inf
 
 
 class Owner:
@@ -57,6 +48,7 @@ class Owner:
         self.images = Images(cluster, home, monkeypatch)
         self.programs = Programs(self.world, self.images.find_version, scenario.copy_seconds)
         self.proxies = Proxies(self.world, self.programs, home, monkeypatch)
+        self.neighbours = Neighbours(cluster, self.programs, self.report)
         self.sites: list[Site] = []
         self.discards: list[Discard] = []
         self.findings: dict[str, Finding] = {}
@@ -67,6 +59,7 @@ class Owner:
         self.succeeded_at: dict[str, float] = {}  # the latest success of each type of operation
         self.writes = 0  # by operations
         self._client = Client(cluster, self.proxies, self._judge_request)
+        self._rewinds = Rewinds(self)
         self._excuses: list[Excuse] = []
         self._outcomes: dict[str, str] = {}
         self._progress: dict[str, tuple[str, str]] = {}
@@ -148,7 +141,10 @@ class Owner:
         self.writes += 1
         self._written.set()
         self._written = trio.Event()
+        self.neighbours.check_copies()
         for each in operations_in(self.cluster.view):
+            if each.spec.type == REWIND:
+                self._rewinds.observe(each)
             before, now = self._progress.get(each.id, ("", "")), (each.status.phase, each.status.step)
             if now != before:
                 self._progress[each.id] = now
@@ -197,7 +193,7 @@ class Owner:
 
     def suits_schema(self, site: Site) -> bool:
         version = self.version(site.app, site.namespace)
-        return version is not None and version.column_line in self.read(sites.DATABASE, site.namespace)
+        return version is not None and version.column_line in self.read(site.database, site.namespace)
 
     def missing_writes(self, site: Site, store: str, lines: list[str], before: float = math.inf) -> list[str]:
         """Return the writes acknowledged ``before`` a time that ``lines`` lack, unless a restore discarded them."""
@@ -234,6 +230,8 @@ class Owner:
         if self._outcomes.get(site.host) != request.outcome:
             self._outcomes[site.host] = request.outcome
             self.world.record(f"{site.host}: {request.outcome}, after {waited:.1f} s")
+        if request.outcome != OK and self.neighbours.must_answer(site):
+            self.report("changed a neighbour: requests", f"{site.host}: {request.outcome}")
         if request.outcome != OK and not self._is_excused(site, request):
             self.report(f"failed request: {request.outcome}", f"{site.host}, after {waited:.1f} s")
 

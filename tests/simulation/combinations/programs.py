@@ -24,11 +24,17 @@ from tests.fakes.processes import Process
 from tests.simulation.cluster.world import SimWorker, World
 
 DATABASE, RELEASE_COMMAND, WORKER_COMMAND, HEALTH_COMMAND = "db", "migrate", "work", "check"
+BLOG, BLOG_DATABASE = "blog", "posts"  # the other applications share DATABASE
+DATABASES = (DATABASE, BLOG_DATABASE)
 BROKEN_DATABASE = "broken.test"  # a registry whose PostgreSQL crashes
 OK, NO_DATABASE, WRONG_SCHEMA, BUG = "ok", "500, no database", "500, wrong schema", "500, a bug"
 RESET = "502, the pod was killed"
 _START_SECONDS, _REQUEST_SECONDS, _MIGRATION_STEP_SECONDS = 0.7, 0.2, 1.0
 _MIGRATION_STEPS = 3
+
+
+def database_of(app: str) -> str:
+    return BLOG_DATABASE if app == BLOG else DATABASE
 
 
 @dataclass(eq=False)
@@ -67,7 +73,7 @@ class Program(Process):
         self.namespace = sandbox.labels[LABEL_POD_NAMESPACE]
         self.version: Version | None = None
         self.is_killed, self.terminated, self.requests = False, trio.Event(), 0
-        self.pages_served = 0
+        self.pages_served, self.started_at = 0, trio.current_time()
         self._main = main
 
     async def run(self) -> int:
@@ -148,7 +154,8 @@ class Programs:
         return 200
 
     def _connect_to_database(self, client: Program) -> Program | None:
-        ports = (each for each in client.worker.kernel.ports if each.name.startswith(f"{client.namespace}/{DATABASE}/"))
+        service = f"{client.namespace}/{database_of(client.version.app)}/"
+        ports = (each for each in client.worker.kernel.ports if each.name.startswith(service))
         server = next((self.connect(client.worker, each.cluster_ip) for each in ports), None)
         return server if server is not None and "closed" not in server.read() else None
 

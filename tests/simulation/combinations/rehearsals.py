@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from orchestr8.api.operation import RELEASE
-from tests.simulation.combinations.actions import APPS, action, is_released
+from tests.simulation.combinations.actions import action, is_released
 from tests.simulation.combinations.descriptions import deploy_command
+from tests.simulation.combinations.neighbours import APPLICATIONS
 from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.programs import BUG
 from tests.simulation.combinations.proxies import NO_POD
@@ -13,7 +14,7 @@ from tests.simulation.combinations.sites import Site
 _MIGRATIONS, _FLAWS = ("adds", "breaks"), ("crash", "500", "migration")
 
 
-@action(APPS, ("good", *_MIGRATIONS, *_FLAWS), weight=3)
+@action(APPLICATIONS, ("good", *_MIGRATIONS, *_FLAWS), weight=3)
 async def rehearse(owner: Owner, app: str, change: str) -> None:
     """After a success, the application's other releases are rehearsed too."""
     if (site := owner.site(app)).is_deleted:

@@ -1,4 +1,4 @@
-"""Generate a scenario from a seed, and run a scenario against a cluster with two sites and a database."""
+"""Generate a scenario from a seed, and run a scenario against a cluster with several applications in one namespace."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import tempfile
 import zlib
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
@@ -23,10 +23,10 @@ from tests.simulation import steady
 from tests.simulation.cluster.world import SimWorker
 from tests.simulation.combinations import checks, descriptions, rehearsals  # noqa: F401 - it registers an action
 from tests.simulation.combinations.actions import ACTIONS, APPS
-from tests.simulation.combinations.owner import NAMESPACE, Finding, Owner
-from tests.simulation.combinations.programs import DATABASE, WRONG_SCHEMA
+from tests.simulation.combinations.owner import Finding, Owner
+from tests.simulation.combinations.programs import BLOG, BLOG_DATABASE, DATABASE, WRONG_SCHEMA
 from tests.simulation.combinations.scenario import Scenario, Setup, Step
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.simulation.procedures.harness import SimulatedCluster, simulated_cluster
 from tests.simulation.story import Story, Violation
 
@@ -64,22 +64,31 @@ class Outcome:
 def generate(seed: int) -> Scenario:
     random = Random(seed)
     planned, crashes = ([name for name, each in ACTIONS.items() if each.is_crash == kind] for kind in (False, True))
-    names = []
-    for name in random.choices(planned, [ACTIONS[each].weight for each in planned], k=random.randint(3, 6)):
-        names += [random.choice(ACTIONS[name].follows), name] if ACTIONS[name].follows else [name]
+    names = random.choices(planned, [ACTIONS[each].weight for each in planned], k=random.randint(3, 6))
+    calls = [call for name in names for call in _choose_calls(random, name)]
     if random.random() < _CRASH_SHARE:
-        names.insert(random.randint(1, len(names)), random.choice(crashes))
+        calls.insert(random.randint(1, len(calls)), *_choose_calls(random, random.choice(crashes)))
     steps: list[Step] = []
-    for name in names:
+    for name, arguments in calls:
         waits = (random.randint(1, 20), "w"), (random.choice((0, 1, 2, 4, 8, 15)), "s")
         wait, unit = random.choice(waits) if steps else (0, "s")
-        steps.append(Step(wait, unit, name, tuple(map(random.choice, ACTIONS[name].choices))))
+        steps.append(Step(wait, unit, name, arguments))
     projects = tuple((app, random.choice(_MIGRATIONS)) for app in APPS if random.random() < _PROJECT_SHARE)
-    scenario = Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects)
+    scenario = Scenario(seed, random.choice((2, 2, 6, 15, 25)), tuple(steps), projects, has_blog=True)
     if random.random() < _BALANCER_SHARE:
         scenario = replace(scenario, steps=(Step(0, "s", "add-balancer", ()), *steps))
     shared = replace(scenario.setup, seed=seed // _SEEDS_SHARING_SETUPS)
     return replace(scenario, setup_seed=Random(repr(shared)).randrange(1, 10**6))
+
+
+def _choose_calls(random: Random, name: str, subject: tuple[str, ...] = ()) -> list[tuple[str, tuple[str, ...]]]:
+    """Return an action with its arguments, after the action that it follows. Both name the same application."""
+    action = ACTIONS[name]
+    arguments = tuple(
+        random.choice([each for each in subject if each in choices] or choices) for choices in action.choices
+    )
+    earlier = _choose_calls(random, random.choice(action.follows), arguments) if action.follows else []
+    return [*earlier, (name, arguments)]
 
 
 def simulate(seed: int) -> Outcome:
@@ -139,11 +148,12 @@ def _is_own_schema_mistake(owner: Owner, site: Site, outcome: str) -> bool:
 
 
 async def _set_up(owner: Owner, setup: Setup) -> None:
-    """Create the database, a shop with a volume, and a wiki without one."""
+    """Create the database, a shop with a volume, a wiki without one, and perhaps the blog with its database."""
     cluster, images = owner.cluster, owner.images
-    await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
-    projects = dict(setup.projects)
-    sites = [Site(app, NAMESPACE, has_volume=app == "shop", project=projects.get(app, "")) for app in APPS]
+    projects, apps = dict(setup.projects), (*APPS, BLOG) if setup.has_blog else APPS
+    sites = [Site(app, NAMESPACE, has_volume=app != "wiki", project=projects.get(app, "")) for app in apps]
+    for name in (databases := sorted({each.database for each in sites})):
+        await cluster.run(f"database create postgres {name} --version 15 --storage-class disk")
     for site in sites:
         version = images.new_version(site.app)
         if setup.follows_branch and site.app == "shop":
@@ -164,16 +174,26 @@ async def _set_up(owner: Owner, setup: Setup) -> None:
         await cluster.set_backup_target()
         for store in sites[0].stores:
             await cluster.run(f"volume backup {owner.claim(store)}")
+    owner.neighbours.watch((*apps, *databases))
 
 
 async def _perform(owner: Owner, scenario: Scenario) -> bool:
     """Start each step at its time, and return whether all of them have ended."""
+
+    async def perform(step: Step) -> None:
+        """The blog's actions take turns, because some delete it. Those of the other sites overlap."""
+        action = ACTIONS[step.action]
+        async with blog_turn if {BLOG, BLOG_DATABASE} & {*step.arguments} else nullcontext():
+            owner.neighbours.touch(*step.arguments, *action.changes)
+            await action.perform(owner, *step.arguments)
+
+    blog_turn = trio.Lock()
     async with trio.open_nursery() as nursery:
         for step in scenario.steps:
             await (trio.sleep if step.unit == "s" else owner.wait_for_writes)(step.wait)
             owner.world.record(f"STEP {step}")
             owner.world.happened[f"actions: {step.action}"] += 1
-            nursery.start_soon(ACTIONS[step.action].perform, owner, *step.arguments, name=str(step))
+            nursery.start_soon(perform, step, name=str(step))
         if await owner.wait_until(lambda: not nursery.child_tasks, _COMMANDS_SECONDS):
             return True
         steps = sorted(each.name for each in nursery.child_tasks)

@@ -31,6 +31,7 @@ class Setup:
     masters: int
     follows_branch: bool
     has_backups: bool
+    has_blog: bool
 
 
 @dataclass(frozen=True)
@@ -38,7 +39,8 @@ class Scenario:
     """``seed`` determines latencies, names and the order of tasks. Every copy of a volume takes ``copy_seconds``.
 
     ``projects`` pairs the sites that are Compose projects with the way in which they migrate. If there is a
-    ``setup_seed``, it applies until the sites are deployed, so that several scenarios can share that work.
+    ``setup_seed``, it applies until the sites are deployed, so that several scenarios can share that work. The
+    blog is a third application in the namespace, with a database of its own.
     """
 
     seed: int
@@ -46,10 +48,12 @@ class Scenario:
     steps: tuple[Step, ...]
     projects: tuple[tuple[str, str], ...] = ()
     setup_seed: int = 0
+    has_blog: bool = False
 
     def __str__(self) -> str:
         setup = f" setup={self.setup_seed}" if self.setup_seed else ""
         head = " ".join((f"seed={self.seed}{setup} copy={self.copy_seconds}", *map("=".join, self.projects)))
+        head += " blog=yes" * self.has_blog
         return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
@@ -57,10 +61,9 @@ class Scenario:
         head, *rest = (part.split() for part in text.split(";"))
         settings = dict(word.split("=") for word in head)
         steps = (Step(int(wait[:-1]), wait[-1], action, tuple(arguments)) for wait, action, *arguments in rest)
-        setup_seed = int(settings.pop("setup", 0))
-        return cls(
-            int(settings.pop("seed")), int(settings.pop("copy")), tuple(steps), tuple(settings.items()), setup_seed
-        )
+        seed, copy_seconds = int(settings.pop("seed")), int(settings.pop("copy"))
+        setup_seed, has_blog = int(settings.pop("setup", 0)), settings.pop("blog", "") == "yes"
+        return cls(seed, copy_seconds, tuple(steps), tuple(settings.items()), setup_seed, has_blog)
 
     @property
     def setup(self) -> Setup:
@@ -69,6 +72,7 @@ class Scenario:
             self.setup_seed or self.seed,
             self.projects,
             masters=3 if "kill-leader" in names else 1,  # one costs half as much
-            follows_branch="push" in names,
+            follows_branch=bool(names & {"push", "preview"}),
             has_backups=bool(names & {"back-up", "schedule-backups", "restore"}),
+            has_blog=self.has_blog,
         )

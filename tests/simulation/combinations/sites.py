@@ -15,10 +15,11 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.objects import Database
-from tests.simulation.combinations.programs import DATABASE, OK
+from tests.simulation.combinations.programs import BLOG, DATABASES, OK, database_of
 from tests.simulation.combinations.proxies import NO_PROXY, Proxies
 from tests.simulation.procedures.harness import SimulatedCluster
 
+NAMESPACE = "default"
 _REQUEST_INTERVAL_SECONDS = (0.3, 1.3)
 
 
@@ -32,7 +33,7 @@ class Request:
 
 @dataclass(eq=False)
 class Site:
-    """An application with a host name. It has a row in its namespace's database for each write.
+    """An application with a host name. It has a row in its database for each write.
 
     Its *stores* are named after the Deployments that mount them: the database, and the application if it has a volume.
     If it is a Compose project, ``project`` says how it migrates (descriptions.py), and it also has a worker.
@@ -47,7 +48,8 @@ class Site:
 
     @property
     def host(self) -> str:
-        return f"{self.app}.{self.namespace}.test"
+        """The blog's is longer, because `clone --host` replaces the shortest name, which must be the shop's."""
+        return f"{'www.' * (self.app == BLOG)}{self.app}.{self.namespace}.test"
 
     @property
     def worker(self) -> str:
@@ -58,11 +60,15 @@ class Site:
         return f"{self.app}-ingress" if self.project else self.app
 
     @property
+    def database(self) -> str:
+        return database_of(self.app)
+
+    @property
     def stores(self) -> tuple[str, ...]:
-        return (DATABASE, self.app) if self.has_volume else (DATABASE,)
+        return (self.database, self.app) if self.has_volume else (self.database,)
 
     def line(self, store: str, write: str) -> str:
-        return f"row {self.app} {write}" if store == DATABASE else write
+        return f"row {self.app} {write}" if store == self.database else write
 
     def acknowledged(self, before: float = math.inf) -> list[Request]:
         return [each for each in self.requests if each.outcome == OK and each.ended_at <= before]
@@ -115,9 +121,9 @@ class Client:
 
 def claim_of(cluster: SimulatedCluster, namespace: str, store: str) -> str:
     """Return the name of the claim that a store's Deployment uses now."""
-    if store != DATABASE:
+    if store not in DATABASES:
         return f"{store}-data"
-    deployment = cluster.view.get(Deployment, namespace, DATABASE)
+    deployment = cluster.view.get(Deployment, namespace, store)
     return Database.of(codec.to_builtins(deployment)).claim if deployment is not None else ""
 
 

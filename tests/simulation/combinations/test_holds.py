@@ -20,13 +20,12 @@ from tests.simulation import steady
 from tests.simulation.combinations import entrances
 from tests.simulation.combinations.descriptions import COMMAND, JOB, first_options, source_files
 from tests.simulation.combinations.images import commit_id
-from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import BUG, DATABASE, OK
 from tests.simulation.combinations.proxies import count_requests
 from tests.simulation.combinations.rewinds import take_snapshots
 from tests.simulation.combinations.run import check, owned_cluster
 from tests.simulation.combinations.scenario import Scenario
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.simulation.story import Violation
 from tests.support.seeds import FIRST_SEED
 
@@ -323,14 +322,10 @@ def test_source_commands_show_the_hold_and_only_a_sync_ends_it(tell):
 
 
 @pytest.mark.slow
-def test_a_preview_of_the_bad_commit_leaves_production_alone(tell, monkeypatch):
+def test_a_preview_of_the_bad_commit_leaves_production_alone(tell):
     async def story(shop):
-        async def matching_branches(*_):
-            await trio.lowlevel.checkpoint()
-            return {"feature/fix": commit_id(shop.bad)}
-
         await go_back(shop, with_data)
-        monkeypatch.setattr("orchestr8.master.sources.reader.SourceReader.matching_branches", matching_branches)
+        shop.owner.images.other_branches["feature/fix"] = commit_id(shop.bad)
         await deploy_previews(shop)
         await shop.settle()
         assert shop.running() == {shop.good} and shop.bad.column_line not in shop.owner.read(DATABASE)

@@ -9,11 +9,10 @@ import pytest
 
 from tests.simulation import steady
 from tests.simulation.combinations import entrances, images
-from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import DATABASE, OK
 from tests.simulation.combinations.run import check, owned_cluster
 from tests.simulation.combinations.scenario import Scenario
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.support.seeds import FIRST_SEED
 
 pytestmark = pytest.mark.slow

@@ -27,11 +27,10 @@ from orchestr8.applications.databases.objects import CONTAINER
 from tests.simulation import steady
 from tests.simulation.combinations import entrances
 from tests.simulation.combinations.descriptions import COMMAND, JOB
-from tests.simulation.combinations.owner import NAMESPACE
 from tests.simulation.combinations.programs import BROKEN_DATABASE, DATABASE, OK
 from tests.simulation.combinations.run import owned_cluster
 from tests.simulation.combinations.scenario import Scenario
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.support.seeds import FIRST_SEED
 
 COPY_STATE = "compose.orchestr8.io/docker-copy"

@@ -14,7 +14,6 @@ from orchestr8.master.operations.failures import failed_releases
 from orchestr8.master.operations.output import revealed_output
 from tests.simulation.combinations.actions import ACTIONS, Action
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
-from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.run import check
 from tests.simulation.combinations.scenario import Scenario
 
@@ -78,7 +77,6 @@ def test_advice_takes_a_project_back_across_a_breaking_migration(perform):
     async def story(owner):
         before = owner.version("wiki")
         await deploy(owner, "--rehearse", migration="breaks", passes=True)
-        owner.discards.append(Discard("db", set()))
         refusal = await owner.cluster.fail("rollback app/wiki --with-data --yes", 4)
         result = await owner.attempt(
             f"rollback app/wiki --with-data --yes {re.search('--include [a-z/]+', refusal)[0]}"

@@ -24,7 +24,7 @@ from orchestr8.master.storage.access.lock_steps import put_step
 from orchestr8.problems import by_id
 from orchestr8.store.command import Key
 from tests.simulation.combinations.descriptions import deploy
-from tests.simulation.combinations.owner import Discard
+from tests.simulation.combinations.discards import Discard
 from tests.support.problems.advice import fixes
 
 
@@ -57,7 +57,6 @@ def test_bad_migration_is_an_outage_until_the_printed_command_has_run(perform, a
 
         (command,) = re.findall(r"To repair it: orchestr8 (rollback [^#]+)#", report)
         assert command in problem["remedy"]
-        owner.discards += [Discard(store, set()) for store in ("db", "shop")]
         assert "down" not in (await cluster.attempt(f"{command} --yes")).output
         await trio.sleep(6)  # the status is cached
         assert not await outages(owner)

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from tests.simulation.combinations.actions import STORES, push
-from tests.simulation.combinations.owner import Discard
+from tests.simulation.combinations.actions import push
 from tests.simulation.combinations.rewinds import take_snapshots
 from tests.simulation.combinations.run import check
 from tests.simulation.combinations.scenario import Scenario
@@ -17,8 +16,8 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario",
     [
-        "seed=1 copy=2 shop=job; 0s rewind adds 5; 4s move shop",
-        "seed=1 copy=2; 0s rewind nothing 20; 4s upgrade-database",
+        "seed=1 copy=2 shop=job; 0s rewind adds 5 shop; 4s move shop",
+        "seed=1 copy=2; 0s rewind nothing 20 shop; 4s upgrade-database",
     ],
 )
 def test_no_request_fails(scenario):
@@ -33,7 +32,6 @@ def test_branch_of_a_deleted_application_returns_paused(perform):
         await trio.sleep(1)
         await take_snapshots(owner)
         at, version = owner.world.clock.now().isoformat(), owner.version("shop")
-        owner.discards += [Discard(store, set()) for store in STORES]
         await cluster.run("delete app/shop")
         assert "source sync shop" in await cluster.run(f"rollback app/shop --at {at} --yes")
         await push(owner, "good")
@@ -45,5 +43,5 @@ def test_branch_of_a_deleted_application_returns_paused(perform):
 
 
 def test_cancelled_rewind_loses_no_write():
-    scenario = Scenario.parse("seed=1 copy=2; 0s rewind nothing 5; 6s edit wiki; 12w cancel oldest cancel")
+    scenario = Scenario.parse("seed=1 copy=2; 0s rewind nothing 5 shop; 6s edit wiki; 12w cancel oldest cancel")
     assert "its data are as before" in check(scenario).story.text()

@@ -8,8 +8,12 @@ import sys
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
+import pytest
 import trio
 
+from orchestr8.applications.boundary import Boundaries
+from orchestr8.applications.clone_selection import CopiedPart
+from orchestr8.master.past.scope import SharedParts
 from tests.simulation.combinations import sites
 from tests.simulation.combinations.actions import ACTIONS, Action
 from tests.simulation.combinations.batches import run_batch
@@ -38,6 +42,44 @@ def test_checks_notice_damage(monkeypatch):
         "untrue success: cordon",
         "left behind: a cordoned node",
     }
+
+
+def test_checks_notice_a_change_of_a_neighbour(monkeypatch):
+    async def meddle(owner):
+        """It claims to change nothing."""
+        image = owner.images.publish(owner.images.new_version("blog"))
+        await owner.cluster.run(f"deploy --image {image}")
+        with owner.excusing():
+            await owner.cluster.run("scale deploy/wiki --replicas 0")
+            await trio.sleep(10)
+            await owner.cluster.run("scale deploy/wiki --replicas 1")
+
+    monkeypatch.setitem(ACTIONS, "meddle", Action(meddle, (), 0, (), is_crash=False, changes=()))
+    assert {each.kind for each in run(Scenario.parse("seed=1 copy=2 blog=yes; 0s meddle")).findings} == {
+        f"changed a neighbour: {part}" for part in ("objects", "processes", "restore points", "requests")
+    }
+
+
+def everything(boundaries):
+    return frozenset().union(*(boundaries.of(each).members for each in boundaries.scopes))
+
+
+FAULTS = {
+    "changed a neighbour: data": ("rewind nothing 5 shop alone", SharedParts, "is_left_alone", lambda *_: False),
+    "changed a neighbour: restore points": ("deploy shop good", Boundaries, "users_of", lambda self, _: self.scopes),
+    "copied a neighbour": ("rehearse shop good", CopiedPart, "members", lambda _, found: everything(found)),
+}
+
+
+@pytest.mark.parametrize("kind", FAULTS)
+def test_checks_notice_a_boundary_that_is_too_wide(monkeypatch, kind):
+    def plant_after_setup(home):
+        monkeypatch.setattr(*fault)
+        return scenario
+
+    step, *fault = FAULTS[kind]
+    scenario = Scenario.parse(f"seed=1 copy=2 blog=yes; 0s {step}")
+    assert kind in {each.kind for each in run(scenario, lambda each: each.kind == kind, plant_after_setup).findings}
 
 
 def test_printed_scenario_repeats_the_run_in_another_process():

@@ -9,7 +9,6 @@ from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations.actions import delete_wiki
 from tests.simulation.combinations.descriptions import deploy
-from tests.simulation.combinations.owner import Discard
 from tests.simulation.combinations.programs import BUG, OK
 from tests.simulation.combinations.proxies import count_requests
 from tests.simulation.procedures import projects
@@ -38,7 +37,6 @@ def test_a_watch_yields_to_the_owner_and_undoes_only_a_release_that_adds_errors(
         await count_requests(owner, BUG, 35)
         problem = await cluster.problem("ErrorsAfterRelease")
         assert watches(owner) == ["Succeeded", "Succeeded", "Failed"] and set(images(cluster, "shop")) == set(good)
-        owner.discards += [Discard(store, set()) for store in ("db", "shop")]
         await cluster.shell(f"{problem['remedy'].partition('#')[0]} --yes")
         await cluster.until(lambda problems: all(each["reason"] != "ErrorsAfterRelease" for each in problems))
 

@@ -47,7 +47,6 @@ class _Snapshots(NoDisks):
         self._volumes, self._clock = volumes, clock
         self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
         self._last_periodic: dict[str, bytes] = {}
-        self.restored: list[list[str]] = []
 
     async def clone(self, request: CloneRequest) -> FileNotes:
         data = (
@@ -107,7 +106,6 @@ class _Snapshots(NoDisks):
     async def roll_back(self, snapshot: SnapshotReference) -> None:
         await trio.sleep(0.1)
         self._volumes.data[snapshot.volume] = self.taken[snapshot.volume, snapshot.id][1]
-        self.restored.append(self._volumes.data[snapshot.volume].decode().splitlines())
 
     @asynccontextmanager
     async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
@@ -197,20 +195,17 @@ class SimStorage:
     """Create it before the world starts.
 
     ``writes`` lists every line that a pod has written, and ``backups`` the records and data of each repository.
-    ``restored_snapshots`` lists the lines of each snapshot to which a volume was rolled back.
     """
 
     def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
         self.writes: list[str] = []
         self.backups: dict[str, list[tuple[BackupRecord, bytes]]] = defaultdict(list)
-        self.restored_snapshots: list[list[str]] = []
         self._world = world
         self._volumes = {name: _Volumes(name, world.clock) for name in world.workers}
         numbers = itertools.count(1)  # real entries have random IDs, which differ between nodes
         for name, worker in world.workers.items():
             worker.host.volumes, worker.runtime.append_to_mount = self._volumes[name], self._append
             self._volumes[name].trash.numbers = numbers
-            self._volumes[name].disks.restored = self.restored_snapshots
         package = "orchestr8.worker.agent.storage"
         monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
         monkeypatch.setattr("orchestr8.master.storage.backups.catalog._read_on_master", self._list_on_master)
