@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations import descriptions
 from tests.simulation.combinations.images import PORT
-from tests.simulation.combinations.owner import NAMESPACE, Owner
+from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.programs import DATABASE, HEALTH_COMMAND, RELEASE_COMMAND, Version
-from tests.simulation.combinations.sites import Site
+from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.support.cli.lockstep import LockstepConnection
 
 
@@ -96,13 +96,18 @@ async def _follow_next(owner: Owner, known: set[str]) -> Report:
 
 async def _submit(owner: Owner, request: dict[str, Any]) -> Report:
     """Send the dashboard's request. Its preview is left out, because the release must not rely on it."""
+    return await post(owner, f"/orchestr8/v1/app-releases/{NAMESPACE}", request | {"deletedData": "refuse"})
+
+
+async def post(owner: Owner, path: str, request: dict[str, Any]) -> Report:
+    """Start an operation as the dashboard does, and follow it to its end."""
     # A page talks to one master. A follower keeps it connected when the leader is killed.
     master = min(owner.world.masters.values(), key=lambda each: each.deps.store.leads)
-    body, path = json.dumps(request | {"deletedData": "refuse"}).encode(), f"/orchestr8/v1/app-releases/{NAMESPACE}"
+    body = json.dumps(request).encode()
 
-    def post() -> str:
+    def send() -> str:
         connection = LockstepConnection(master.deps, master.api_closed)
         return connection.send_request("POST", path, [("Content-Type", "application/json")], body).read().decode()
 
-    text = await owner.cluster.in_lockstep(post)
+    text = await owner.cluster.in_lockstep(send)
     return Report("result" in json.loads(text.splitlines()[-1]), text)
