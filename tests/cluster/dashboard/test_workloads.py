@@ -97,8 +97,8 @@ def _check_stuck_rollout(cluster, tab, viewer):
     tab.page.keyboard.press("Escape")
 
     listed = cluster.cli("rollback", "deploy/rolling", "-n", "shop", "--dry-run").splitlines()
-    assert re.match(rf"\d+ \(current\) +never +{MISSING} +member ", listed[1]), listed
-    assert re.match(rf"\d+ +\d+s +{BUSYBOX} +kubernetes-admin ", listed[2]), listed
+    assert re.match(r"\d+ \(current\) +never +missing:2 +member ", listed[1]), listed
+    assert re.match(r"\d+ +\d+s +busybox:1 +kubernetes-admin ", listed[2]), listed
 
     head = viewer.page.locator(".page-head")
     for name, right in (("Restart", "patch"), ("Roll back", "patch"), ("Scale", "patch"), ("Edit", "update")):
