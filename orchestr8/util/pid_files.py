@@ -14,6 +14,8 @@ from pathlib import Path
 
 from orchestr8.util.descriptors import closing_fd, try_lock
 
+_WRITING = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK  # a pod may have put a symlink or a pipe there
+
 
 @contextlib.contextmanager
 def holding(path: Path, if_taken: Exception) -> Iterator[None]:
@@ -23,7 +25,7 @@ def holding(path: Path, if_taken: Exception) -> Iterator[None]:
             fcntl.flock(directory, fcntl.LOCK_EX)  # otherwise two processes could each replace the file
             if _names_a_zombie(path):
                 path.unlink()
-            file = stack.enter_context(os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "w"))
+            file = stack.enter_context(os.fdopen(os.open(path, _WRITING, 0o600), "w"))
             if not try_lock(file.fileno()):
                 raise if_taken
             file.truncate(0)
@@ -40,6 +42,8 @@ def holder(path: Path) -> int:
 
 def _names_a_zombie(path: Path) -> bool:
     try:
-        return Path(f"/proc/{int(path.read_bytes())}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
+        with closing_fd(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)) as file:
+            pid = int(os.read(file, 32))
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
     except (OSError, ValueError):
         return False

@@ -18,8 +18,8 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Invalid, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.util.retries import Backoff
-from orchestr8.util.trees import list_tree
 from orchestr8.util.wakeup import next_tick
+from orchestr8.worker.agent.plugins.directory import open_below
 from orchestr8.worker.grpc.client import ConnectFailed, call
 from orchestr8.worker.grpc.messages import Message
 from orchestr8.worker.grpc.protocol import GrpcError
@@ -131,8 +131,9 @@ async def _notify(path: str, status: RegistrationStatus) -> None:
 def _find_sockets(directory: Path) -> set[_Socket]:
     """Return the newest sockets in the directory and its subdirectories, except hidden ones."""
     sockets = []
-    for path in (each for each in list_tree(directory, skip_unreadable=True) if not each.name.startswith(".")):
-        with contextlib.suppress(OSError):
-            if stat.S_ISSOCK((status := path.stat()).st_mode):
-                sockets.append(_Socket(str(path), status.st_ino, status.st_mtime_ns))
+    with contextlib.suppress(OSError), open_below(directory.parent, directory.name) as tree:
+        for entry in tree.walk(one_file_system=False, skip_unreadable=True):
+            with contextlib.suppress(OSError):
+                if not entry.name.startswith(".") and stat.S_ISSOCK((status := entry.status()).st_mode):
+                    sockets.append(_Socket(str(directory / entry.relative_path), status.st_ino, status.st_mtime_ns))
     return set(sorted(sockets, key=lambda each: each.created_ns)[-_SOCKETS_MAX:])

@@ -22,12 +22,11 @@ from orchestr8.api.pods import host_paths
 from orchestr8.logs import get_logger
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.plugins.directory import belongs_to_kubelet
+from orchestr8.worker.agent.plugins.directory import belongs_to_kubelet, open_below
 
 # A kubelet has no volume plugin with these names, so one that is installed later does not tear the volumes down.
 CLAIM_LINKS, VOLUME_LINKS = "orchestr8.io~claim", "orchestr8.io~volume"
 _DIRECTORIES = (CLAIM_LINKS, VOLUME_LINKS)
-_DIRECTORY_MODE = 0o750
 
 
 class VolumeLink(NamedTuple):
@@ -96,7 +95,7 @@ def remove_links(root: Path, pod_uids: Iterable[str]) -> None:
         return
     for uid in pod_uids:
         for name in _DIRECTORIES:
-            with contextlib.suppress(OSError), _open(root, "pods", uid, "volumes", name) as directory:
+            with contextlib.suppress(OSError), open_below(root, "pods", uid, "volumes", name) as directory:
                 with os.scandir(directory.descriptor) as entries:
                     links = [entry.name for entry in entries if entry.is_symlink()]
                 for link in links:
@@ -107,7 +106,7 @@ def remove_links(root: Path, pod_uids: Iterable[str]) -> None:
 
 
 def _remove_others(root: Path, kept: Collection[str]) -> None:
-    with _open(root, "pods") as pods:
+    with open_below(root, "pods") as pods:
         remove_links(root, [uid for uid in pods.names() if uid not in kept])
 
 
@@ -115,7 +114,7 @@ def _write(root: Path, pod_uid: str, targets: Mapping[VolumeLink, str]) -> None:
     if belongs_to_kubelet(root):  # it was started after the worker
         return
     for name in _DIRECTORIES:
-        with _open(root, "pods", pod_uid, "volumes", name, create=True) as directory:
+        with open_below(root, "pods", pod_uid, "volumes", name, create=True) as directory:
             for link, target in targets.items():
                 if link.directory == name:
                     _set_link(directory, link.name, target)
@@ -130,17 +129,5 @@ def _set_link(directory: ConfinedDirectory, name: str, target: str) -> None:
 
 
 def _remove_if_empty(root: Path, *names: str) -> None:
-    with contextlib.suppress(OSError), _open(root, *names[:-1]) as parent:
+    with contextlib.suppress(OSError), open_below(root, *names[:-1]) as parent:
         os.rmdir(names[-1], dir_fd=parent.descriptor)
-
-
-def _open(root: Path, *names: str, create: bool = False) -> ConfinedDirectory:
-    """Open a directory below ``root`` without following any symlink."""
-    directory = ConfinedDirectory(root)
-    for name in names:
-        with directory as parent:
-            if create:
-                with contextlib.suppress(FileExistsError):
-                    os.mkdir(name, _DIRECTORY_MODE, dir_fd=parent.descriptor)
-            directory = parent.subdirectory(name)
-    return directory

@@ -17,6 +17,7 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.plugins.devices.messages import DevicePluginOptions, ListAndWatchResponse, RegisterRequest
+from orchestr8.worker.agent.plugins.directory import open_below
 from orchestr8.worker.grpc import client, server
 from orchestr8.worker.grpc.messages import M, Message, decode
 from orchestr8.worker.grpc.protocol import GrpcError
@@ -57,9 +58,11 @@ class DeviceEndpoints:
 
         Some plugins register again when this socket is created, and others when their own socket disappears.
         """
-        for path in filter(Path.is_socket, self._directory.iterdir()):
-            path.unlink(missing_ok=True)
-        return socket.create_server(str(self._directory / "kubelet.sock"), family=socket.AF_UNIX)
+        with open_below(self._directory.parent, self._directory.name) as directory:
+            for path in directory.path.iterdir():
+                if path.is_symlink() or path.is_socket():
+                    path.unlink(missing_ok=True)
+            return socket.create_server(str(directory.path / "kubelet.sock"), family=socket.AF_UNIX)
 
     async def run(self, listening: socket.socket) -> None:
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
