@@ -25,6 +25,8 @@ FORWARDED_SCHEME = "txn.forwarded"  # variable: the client's scheme, if a truste
 SENT_PATH = "txn.sent"  # variable: the path before normalization, if that may change it
 _IS_FORWARDED = f"{{ var({FORWARDED_SCHEME}) -m found }}"
 _REQUEST_HOST = r"%[req.fhdr(host),regsub(:\d*$,)]"
+# The host "private.com:@public.com" is routed to private.com, but a URL that repeats it leads to public.com.
+HAS_VALID_HOST = r"{ req.hdr_cnt(host) eq 1 } { req.fhdr(host) -m reg '^(?:[\w.-]+|\[[0-9A-Fa-f:.]+\])(?::\d+)?$' }"
 _LUA_HASHES = ("$apr1$", "{SHA}")
 REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 _INT_MAX = 2**31 - 1
@@ -165,6 +167,7 @@ def path_lines(change: PathChange, match: Match) -> Iterator[str]:
 def https_redirect_lines(port: int) -> Iterator[str]:
     """Yield the lines that redirect a client to HTTPS unless it already uses HTTPS, here or at a trusted proxy."""
     redirect, is_plain = f"{REQUEST} redirect code 308 location", "{ req.hdr(x-forwarded-proto) -m str http }"
+    yield answer(400, f" unless !{is_plain} || {HAS_VALID_HOST}")
     if port != WELL_KNOWN_PORTS["https"]:  # the client of a trusted proxy does not connect to our ports
         location = f"'https://{_REQUEST_HOST}:{quoting.number(port, 1, 65535)}%[pathq]'"
         yield f"{redirect} {location} if {is_plain} !{_IS_FORWARDED}"
@@ -174,6 +177,8 @@ def https_redirect_lines(port: int) -> Iterator[str]:
 def redirect_lines(redirect: Redirect, match: Match, listener: Listener) -> Iterator[str]:
     if redirect.status not in REDIRECT_STATUSES:
         raise quoting.InvalidProxyValue(redirect.status, "is not a redirect status")
+    if "host" in redirect.location or not (redirect.location or redirect.host):
+        yield answer(400, f" unless {HAS_VALID_HOST}")
     if redirect.location:
         yield f"{REQUEST} redirect location {quoting.template(redirect.location)} code {redirect.status}"
         return

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.files import Files, section_text
-from orchestr8.master.ingress.proxy.filters import REQUEST, RESPONSE, answer
+from orchestr8.master.ingress.proxy.filters import HAS_VALID_HOST, REQUEST, RESPONSE, answer
 from orchestr8.master.ingress.routes.model import ForwardAuth
 
 ACTION = f"{REQUEST} lua.forward_auth"
@@ -29,7 +29,6 @@ RELAY = section_text(
     ),
 )
 _COOKIES_MAX = 8
-_PLAIN_HOST = r"'^(?:[\w.-]*\w|\[[0-9A-Fa-f:.]+\])(?::\d+)?$'"
 _ORIGINAL_URL = "$scheme://$http_host$request_uri"
 _REQUEST_HEADERS = {
     "x-original-url": _ORIGINAL_URL,
@@ -64,8 +63,8 @@ def removal_lines(names: Iterable[str]) -> Iterator[str]:
 
 
 def _subrequest_lines(auth: ForwardAuth, backend: str) -> Iterator[str]:
-    # The host "private.com:@public.com" is routed to private.com, but in a URL it would get the policy of public.com.
-    yield answer(400, f" unless {{ req.hdr_cnt(host) eq 1 }} {{ req.fhdr(host) -m reg {_PLAIN_HOST} }}")
+    # The server chooses its policy by the host in the URL, and may not know a name with a final dot.
+    yield answer(400, f" unless {HAS_VALID_HOST} !{{ req.fhdr(host),field(1,:) -m end . }}")
     yield f"{REQUEST} set-var-fmt(txn.auth_method) {quoting.literal(auth.method)}"
     yield f"{REQUEST} set-var-fmt(txn.auth_target) {quoting.template(auth.url.target)}"
     headers = {"host": auth.url.authority, **_REQUEST_HEADERS, **dict(auth.request_headers)}

@@ -77,6 +77,17 @@ def test_https_redirect_matches_nginx(asking, annotations, spec, status):
     assert (ask().status, ask("/.well-known/acme-challenge/x").status) == (status, 200)
 
 
+@pytest.mark.parametrize(
+    "annotations", [{"force-ssl-redirect": "true"}, {"permanent-redirect": "https://$best_http_host/new"}]
+)
+def test_redirect_does_not_repeat_a_malformed_host(asking, annotations):
+    ask = asking(web(annotations))
+    for host in ("h.com", "h.com.", "H.com:80"):
+        assert ask(headers={"Host": host}).headers["location"].lower().startswith("https://h.com")
+    for host in ("h.com:80@evil.test", "h.com:.evil.test", "h.com:80/x"):
+        assert ask(headers={"Host": host}).status == 400
+
+
 def test_size_timeout_rate_and_source_limits_are_enforced(asking):
     ask = asking(
         web({"proxy-body-size": "1K", "proxy-buffer-size": "16k", "proxy-request-buffering": "off"}),
