@@ -92,10 +92,17 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def host_subnets(view: View) -> set[str]:
-    """Return the IPv4 subnets that contain a host. A route to pods in one of them would disconnect that host."""
-    settings = cluster_settings.cluster_settings(view)
-    hosts = host_reservations(settings, view.list(Node), view.get(EndpointSlice, *API_SERVICE))
-    addresses = (each for each in hosts.nodes | hosts.masters if ":" not in each and not syntax.address(each))
+    """Return the IPv4 subnets that contain a host. A route to pods in one of them would disconnect that host.
+
+    Nodes report their own addresses, so only the first of each type counts. Otherwise one could block the whole range.
+    """
+    hosts = set(
+        host_reservations(cluster_settings.cluster_settings(view), (), view.get(EndpointSlice, *API_SERVICE)).masters
+    )
+    for node in view.list(Node):
+        first = {each.type: each.address for each in reversed(node.status.addresses) if ":" not in each.address}
+        hosts.update(first.get(each, "") for each in ("InternalIP", "ExternalIP"))
+    addresses = (each for each in hosts if ":" not in each and not syntax.address(each))
     return {str(parse_network(f"{each}/{NODE_PREFIX}", strict=False)) for each in addresses}
 
 

@@ -34,6 +34,16 @@ def test_changed_pod_range_never_takes_the_subnet_of_the_hosts(changed, subnets,
     assert [each.cause for each in pod_range_problems(world.view, changed)] == causes
 
 
+def test_reports_of_one_node_cannot_use_up_the_pod_range():
+    world, cluster_cidr = World(), "10.70.0.0/21"
+    _join(world, "n1", cluster_cidr)
+    reported = [
+        NodeAddress(type=kind, address=f"10.70.{n}.9") for n in range(1, 8) for kind in ("InternalIP", "ExternalIP")
+    ]
+    world.change(world.get(Node, "n1", ""), status={"addresses": tuple(reported)})
+    assert _join(world, "n2", cluster_cidr) == ("10.70.2.0/24",)
+
+
 def test_masters_with_different_ranges_are_named():
     section = {"cluster_cidr": "10.70.0.0/16", "service_cidr": "10.96.0.0/16"}
     assert not list(differing_ranges({"m1": section, "m2": section, "older": {}}))
