@@ -7,7 +7,7 @@ import re
 from orchestr8.errors import BadRequest
 
 PROCFILE_LABEL = "LABEL orchestr8.io/procfile=true"  # other Dockerfiles may lie beside a Procfile for development
-_PROCESSES_MAX = 20
+PROCESSES_MAX = 20
 _NOT_AN_OPERATOR = re.compile(r"""\\.|"(?:\\.|[^"\\])*+"?|'[^']*+'?|[<>]&""")
 _VALUE_PART = r"""\\.|\$[({][^(){}'"\\]*+[)}]|[^\s'"\\`({]"""
 _ASSIGNMENTS = re.compile(rf"""(?:\w+=(?:{_VALUE_PART}|'[^']*'|"(?:{_VALUE_PART}|\s)*")*\s+)*""")
@@ -22,9 +22,9 @@ def read_procfile(text: str) -> dict[str, str]:
             match = re.fullmatch(r"([A-Za-z0-9_-]+)\s*:\s*+([^\0]+)", line)
             # Names that differ only in case or punctuation would share a worker.
             name = re.sub("[_-]+", "-", match[1].lower()).strip("-") if match else ""
-            if not (match and name) or name in commands or len(commands) == _PROCESSES_MAX:
+            if not (match and name) or name in commands or len(commands) == PROCESSES_MAX:
                 raise BadRequest(
-                    f"Procfile:{number}: write `NAME: COMMAND`, for up to {_PROCESSES_MAX} different ASCII names"
+                    f"Procfile:{number}: write `NAME: COMMAND`, for up to {PROCESSES_MAX} different ASCII names"
                 )
             commands[name] = match[2]
     return commands

@@ -26,7 +26,7 @@ from orchestr8.applications.spec import EVERY_SECONDS, differing_fields, normali
 from orchestr8.errors import Cause, Invalid
 
 _NOTHING = ApplicationSpec()
-_ITEMS_MAX = 50
+_ITEMS_MAX = {"hosts": 50, "envFrom": 50, "volumes": 25, "workers": 49, "cronJobs": 50}
 _CHECKED_ITEMS_MAX = 2_000  # checking a longer list or map would block the event loop
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
@@ -145,9 +145,10 @@ def _problems(name: str, spec: ApplicationSpec, live: ApplicationSpec) -> Iterat
         "workers": [name, *(each.name for each in spec.workers)],
         "cronJobs": [each.name for each in spec.cron_jobs],
     }
+    counts = {"volumes": len(spec.volumes), "workers": len(spec.workers)}
     for field, names in lists.items():
-        if len(names) > _ITEMS_MAX:
-            yield f"spec.{field}", "has too many items: split the application"
+        if counts.get(field, len(names)) > (most := _ITEMS_MAX[field]):
+            yield f"spec.{field}", f"must have at most {most} items: split the application"
             return
         yield from ((f"spec.{field}", f"{each[:80]!r} is used twice") for each, n in Counter(names).items() if n > 1)
     request = edit_request("default", name, replace(spec, source=ApplicationSource()), _NOTHING, "unbuilt")

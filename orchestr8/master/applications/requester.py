@@ -13,6 +13,7 @@ from orchestr8.api.meta import K
 from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import Document, SpecEdit
 from orchestr8.applications.plan import WORKLOAD_KINDS, Removal, object_key
+from orchestr8.applications.procfile import PROCESSES_MAX
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import BadRequest
 from orchestr8.master.access.identity import Identity
@@ -131,6 +132,8 @@ def authorized_request(call: Call, request: ReleaseRequest, namespace: str) -> R
         call.require(Attributes("create", "apps", "deployments", namespace=namespace))
     if (edit := request.application.edit) and not (edit.workers and edit == SpecEdit(workers=edit.workers)):
         raise BadRequest("application.edit: edit the Application instead")
+    if edit and len(edit.workers) > PROCESSES_MAX:
+        raise BadRequest(f"application.edit.workers: must have at most {PROCESSES_MAX} items, like a Procfile")
     if request.images:
         raise BadRequest("images: set updates.everySeconds instead")
     return msgspec.structs.replace(

@@ -187,6 +187,13 @@ async def test_stopped_site_names_its_release_and_returns_soon_after_a_cancellat
     assert "running again" in (await finished())[-1]["error"]["message"] and not problems()
 
 
+async def test_more_workers_than_a_procfile_allows_are_refused(world, autojump_clock):
+    workers = [{"name": f"w{number}", "replicas": 0} for number in range(21)]
+    (refusal,) = await world.release("shop:1", edit={"workers": workers})
+    assert refusal["message"] == "application.edit.workers: must have at most 20 items, like a Procfile"
+    assert not world.operations
+
+
 async def test_master_refuses_a_rollback_during_a_release(world, autojump_clock):
     await world.release("shop:1")
     await world.release("shop:2")
