@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 
 from orchestr8.api.application import ScheduledCommand, WorkerSpec
 from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.applications.dollars import escape_dollars
 from orchestr8.applications.followers import FOLLOWS, derived_template, updated_follower
 from orchestr8.applications.image_volumes import mounts_by_path
 from orchestr8.applications.objects import (
@@ -67,7 +68,8 @@ def follower_object(spec: WorkerSpec | ScheduledCommand, deployment: Document, l
         result["spec"]["schedule"] = spec.schedule
     else:
         result["spec"]["replicas"] = 1 if spec.replicas is None else spec.replicas
-    result["spec"].get("jobTemplate", result)["spec"]["template"]["spec"]["containers"][0]["command"] = [*spec.command]
+    container = result["spec"].get("jobTemplate", result)["spec"]["template"]["spec"]["containers"][0]
+    container["command"] = [*map(escape_dollars, spec.command)]
     return result
 
 

@@ -16,6 +16,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE, PREFER_SNAPSHOTS
+from orchestr8.applications.dollars import escape_dollars
 from orchestr8.errors import AlreadyExists, Invalid
 
 Document = dict[str, Any]
@@ -371,10 +372,7 @@ def _container(app: DeployOptions) -> Document:
     if app.is_image_loaded:
         container["imagePullPolicy"] = "IfNotPresent"  # the tag `latest` would default to Always
     if app.env:
-        # Nodes expand $(NAME) and $$ in values, which would corrupt a password.
-        container["env"] = [
-            {"name": name, "value": re.sub(r"\$(?=[$(])", "$$", text)} for name, text in app.env.items()
-        ]
+        container["env"] = [{"name": name, "value": escape_dollars(text)} for name, text in app.env.items()]
     for variable, database in app.databases.items():
         source = {"secretKeyRef": {"name": database, "key": DATABASE_URL}}
         container.setdefault("env", []).append({"name": variable, "valueFrom": source})

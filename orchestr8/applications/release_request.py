@@ -19,6 +19,7 @@ from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE, RESTART_POLICY
 from orchestr8.applications.databases import objects as databases
 from orchestr8.applications.databases.objects import DatabaseRequest
+from orchestr8.applications.dollars import escape_dollars
 from orchestr8.applications.facts import ApplicationFacts
 from orchestr8.applications.hosts import HostChange, host_warnings
 from orchestr8.applications.objects import (
@@ -165,9 +166,9 @@ def command_pod(deployment: Document, name: str) -> Document:
     container = copy.deepcopy(main_container(deployment))
     for field in ("args", "ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe"):
         container.pop(field, None)
-    # A plain command needs no shell, which some images lack. Nodes would expand $(NAME) and $$.
+    # A plain command needs no shell, which some images lack.
     words = command.split() if _PLAIN_COMMAND.fullmatch(command) else ["/bin/sh", "-c", command]
-    container["command"] = [re.sub(r"\$(?=[$(])", "$$", each) for each in words]
+    container["command"] = [*map(escape_dollars, words)]
     spec = {key: value for key, value in template["spec"].items() if key != "readinessGates"}
     metadata = {"name": name, "annotations": template["metadata"].get("annotations", {})}
     if APPLICATION_LABEL not in (labels := template["metadata"]["labels"]):

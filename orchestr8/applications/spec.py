@@ -21,6 +21,7 @@ from orchestr8.api.application import (
     WorkerSpec,
 )
 from orchestr8.api.machinery import quantity
+from orchestr8.applications.dollars import unescape_dollars
 from orchestr8.applications.git_release import DEFAULT_PREVIEWS, FollowRequest, with_earlier_values
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.image_volumes import ephemeral_paths, volume_paths
@@ -63,7 +64,7 @@ def container_spec(
         port=None if annotations_of(deployment).get(IMAGE_PORT) == str(port) else port,
         health_path=health_path_of(container),
         replicas=_unless_one(deployment["spec"].get("replicas")),
-        env={each["name"]: each.get("value", "").replace("$$", "$") for each in env if "valueFrom" not in each},
+        env={each["name"]: unescape_dollars(each.get("value", "")) for each in env if "valueFrom" not in each},
         env_from=tuple(each for each in secrets if each and each != own),
         volumes=tuple(
             VolumeSpec(path, volume, claim["resources"]["requests"]["storage"], claim.get("storageClassName") or "")
@@ -225,4 +226,4 @@ def _name(document: Document) -> str:
 
 
 def _command(workload: Document) -> tuple[str, ...]:
-    return tuple(workload["spec"]["template"]["spec"]["containers"][0].get("command", ()))
+    return tuple(map(unescape_dollars, workload["spec"]["template"]["spec"]["containers"][0].get("command", ())))

@@ -9,6 +9,7 @@ from typing import Any
 from orchestr8.api.images import names as image_names
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
+from orchestr8.applications.dollars import escape_dollars
 from orchestr8.applications.names import object_name
 from orchestr8.compose import values
 from orchestr8.compose.objects import Notes, Object, filled
@@ -33,7 +34,7 @@ def container(project: str, name: str, service: Service, notes: Notes) -> Object
         **_image(project, name, service, notes),
         **_command(service, notes),
         workingDir=service.get("working_dir"),
-        env=[{"name": key, "value": as_text(value)} for key, value in _environment(service, notes).items()],
+        env=[{"name": key, "value": escape_dollars(value)} for key, value in _environment(service, notes).items()],
         stdin=service.get("stdin_open") or None,
         tty=service.get("tty") or None,
         **probes(service),
@@ -84,11 +85,6 @@ def is_pulled_at_up(service: Service) -> bool:
     return bool(_PULLS_AT_UP.fullmatch(service.get("pull_policy", "")))
 
 
-def as_text(text: str) -> str:
-    """Escape an argument or value so that it arrives unchanged. Nodes expand ``$(NAME)`` and ``$$``."""
-    return re.sub(r"\$(?=[$(])", "$$", text)
-
-
 def default_image(project: str, service: str) -> str:
     """Return the name under which a user can load the image of a service that has only ``build``."""
     return f"localhost/{object_name(project, service)}:latest"
@@ -134,7 +130,10 @@ def _command(service: Service, notes: Notes) -> Object:
             notes.refuse("entrypoint", "an empty entrypoint requires a command")
     elif command == [] and entrypoint is None:
         notes.ignore("command", "an empty command does not clear the image's command; set the entrypoint too")
-    return {"command": [as_text(word) for word in entrypoint or ()], "args": [as_text(word) for word in command or ()]}
+    return {
+        "command": [escape_dollars(word) for word in entrypoint or ()],
+        "args": [escape_dollars(word) for word in command or ()],
+    }
 
 
 def _environment(service: Service, notes: Notes) -> dict[str, str]:

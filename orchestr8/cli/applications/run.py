@@ -13,7 +13,7 @@ from orchestr8.cli.access.dashboard import link_line
 from orchestr8.cli.applications.expose import service_for
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.containers.exec import attach_to
-from orchestr8.cli.objects.create.derived_pods import from_option, read_source
+from orchestr8.cli.objects.create.derived_pods import as_typed, from_option, read_source
 from orchestr8.cli.objects.create.new_objects import create_object, with_overrides
 from orchestr8.cli.objects.workloads.pods import wait_exit_code, wait_started
 from orchestr8.cli.options.arguments import parse_map, parse_pairs
@@ -114,6 +114,7 @@ def run(
     if should_attach and sender.is_dry:
         raise BadRequest("--dry-run cannot be combined with --attach or -i")
     deployment = read_source(cluster, source, has_image=options["image"] is not None)
+    options |= {field: as_typed(cluster, source, options[field]) for field in ("words", "env")}
     pod = with_overrides(pod_for(name, deployment, **options), overrides, _OVERRIDES[override_type])
     wait_seconds = duration_seconds(pod_running_timeout)
     pod = create_object(cluster, sender, pod, None if should_attach else "created", is_applied=save_config)

@@ -168,6 +168,45 @@ async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autoju
         assert container().resources.limits["memory"] == "77Mi" and cluster.storage.read("shop-data") == ["ran"]
 
 
+async def test_dollars_arrive_as_typed_through_every_entrance(tmp_path, autojump_clock):
+    typed, stored = "pa$$word-$(FIRST)", "pa$$$word-$$(FIRST)"
+
+    def container(kind, name):
+        spec = cluster.view.stored(kind, "default", name).obj.spec
+        spec = spec.job_template.spec if kind == "CronJob" else spec
+        return (spec if kind == "Pod" else spec.template.spec).containers[0]
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1", f"-e 'FIRST={typed}'"))
+        await cluster.run(f"set env app/shop 'SECOND={typed}'")
+        await cluster.run(f"set env deploy/shop 'KUBECTL={typed}'")
+        await cluster.run("rollout status app/shop")
+        command = ["serve", typed]
+        job = {"name": "report", "schedule": "@yearly", "command": command}
+        await cluster.run(patch(env={"THIRD": typed}, workers=[{"name": "mail", "command": command}], cronJobs=[job]))
+        await released(cluster)
+        await cluster.run(f"create deployment queue --from app/shop --replicas 0 -- serve '{typed}'")
+        await cluster.run(f"create cronjob tidy --from app/shop --schedule @yearly -- serve '{typed}'")
+        await cluster.run(f"run once --from app/shop --env 'FOURTH={typed}' --command -- serve '{typed}'")
+
+        variables = {each.name: each.value for each in container("Pod", "once").env}
+        assert [variables[name] for name in ("FIRST", "SECOND", "THIRD", "FOURTH", "KUBECTL")] == [*[stored] * 4, typed]
+        for key in ("Deployment/mail", "Deployment/queue", "CronJob/report", "CronJob/tidy", "Pod/once"):
+            assert container(*key.split("/")).command == ("serve", stored), key
+        assert f"SECOND={typed}" in await cluster.run("set env app/shop --list")
+        await cluster.wait_for("the spec follows", lambda: len(shop(cluster).spec.cron_jobs) == 2)
+        spec = shop(cluster).spec
+        assert {each.command for each in (*spec.workers, *spec.cron_jobs)} == {("serve", typed)}
+
+
+async def test_too_many_workers_are_refused_with_the_limit(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1"))
+        workers = [{"name": f"w{number}", "replicas": 0} for number in range(50)]
+        assert "spec.workers: must have at most 49 items" in await cluster.fail(patch(workers=workers), 9)
+        assert names(cluster, "Deployment") == ["shop"]
+
+
 async def test_the_leader_acts_only_with_the_permissions_of_a_known_writer(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.run(deploy(cluster, "v1"))

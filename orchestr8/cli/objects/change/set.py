@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from orchestr8.applications.dollars import escape_dollars, unescape_dollars
 from orchestr8.cli.objects.change.set_secret import secret
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
@@ -108,8 +109,13 @@ def env(
     selection: SelectionOptions,
     sender: ChangeSender,
 ) -> None:
-    """Set and remove environment variables of containers."""
+    """Set and remove environment variables of containers.
+
+    For app/NAME, values arrive as typed. For other kinds, $(NAME) and $$ are expanded, as in Kubernetes.
+    """
     change = parse_changes((*words, *more), "variable")
+    is_literal = bool(change.objects) and any(each.resource.is_application for each in cluster.items(change.objects))
+    to_stored, to_typed = (escape_dollars, unescape_dollars) if is_literal else (str, str)
     if listing:
         for item, document in selection.workloads(cluster, change.objects):
             for field, container in _containers(pod_spec_of(document)):
@@ -118,10 +124,14 @@ def env(
                 for each in container.get("env") or ():
                     source = next(iter(each.get("valueFrom") or ()), "")
                     click.echo(
-                        f"# {each['name']} from {source}" if source else f"{each['name']}={each.get('value', '')}"
+                        f"# {each['name']} from {source}"
+                        if source
+                        else f"{each['name']}={to_typed(each.get('value', ''))}"
                     )
         return
-    variables: dict[str, Any] = {name: {"value": value, "valueFrom": None} for name, value in change.assigned.items()}
+    variables: dict[str, Any] = {
+        name: {"value": to_stored(value), "valueFrom": None} for name, value in change.assigned.items()
+    }
     if source:
         variables |= _variables_from(cluster, source, ",".join(keys).split(",") if any(keys) else None)
     new_variables = {prefix + name: value for name, value in variables.items()}

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import click
 
+from orchestr8.applications.dollars import escape_dollars
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.objects import Document
 from orchestr8.cli.objects.workloads.applications import main_workload
@@ -24,6 +27,12 @@ def read_source(cluster: Cluster, source: str | None, *, has_image: bool) -> Doc
     if item is None or item.resource.kind != "Deployment":
         raise BadRequest("--from must have the form deploy/NAME or app/NAME")
     return cluster.get(item)
+
+
+def as_typed(cluster: Cluster, source: str | None, texts: Iterable[str]) -> tuple[str, ...]:
+    """For app/NAME, keep a command or variables from being expanded. Other sources have Kubernetes' meaning."""
+    kind = (source or "").rpartition("/")[0]
+    return tuple(map(escape_dollars, texts) if kind and cluster.find(kind).is_application else texts)
 
 
 def follower_labels(deployment: Document) -> dict[str, str]:

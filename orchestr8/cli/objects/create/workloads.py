@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.applications.followers import derived_template
-from orchestr8.cli.objects.create.derived_pods import follower_labels, from_option, read_source
+from orchestr8.cli.objects.create.derived_pods import as_typed, follower_labels, from_option, read_source
 from orchestr8.cli.objects.create.new_objects import Document, container_name_for, creates, number_or_name, split_values
 from orchestr8.cli.options.arguments import parse_map
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
@@ -49,7 +49,7 @@ def deployment(
         containers = template["spec"]["containers"]
     if command and len(containers) > 1:
         raise BadRequest("a command cannot be combined with several images")
-    containers[0] |= {"command": list(command)} if command else {}
+    containers[0] |= {"command": list(as_typed(cluster, source, command))} if command else {}
     containers[0] |= {"ports": [{"containerPort": port}]} if port is not None else {}
     labels = {"app": name}
     template["metadata"]["labels"] = labels
@@ -114,7 +114,7 @@ def cronjob(
     """Create a CronJob, which runs a Job on a schedule. With --from, it follows each rollout of that Deployment."""
     followed = read_source(cluster, source, has_image=image is not None)
     pod = derived_template(followed, name) if followed else _image_template(name, str(image))
-    template = {"metadata": {"name": name}, "spec": _job_spec(pod, command, restart)}
+    template = {"metadata": {"name": name}, "spec": _job_spec(pod, as_typed(cluster, source, command), restart)}
     return {
         "apiVersion": "batch/v1",
         "kind": "CronJob",
