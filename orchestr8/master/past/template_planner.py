@@ -39,8 +39,7 @@ async def plan_templates(api: RequesterApi, plan: RewindPlan, versions: Mapping[
     plan.wanted = {each.key: each.body for each in plan.changes}
     if moment is None:
         return plan
-    present = NamespaceVersion(api)
-    unprotected = find_unprotected(api, own, [present])
+    unprotected = find_unprotected(api, (key_in(api, each) for each in boundary.members), [NamespaceVersion(api)])
     for data in (each for each in unprotected if not each.claim):
         plan.data.leave(data, must_ask=False)
     for ref in sorted({each for each in boundary.members if each.kind == CLAIM} | plan.sharing.others):

@@ -40,6 +40,17 @@ async def test_a_container_keeps_its_volume_and_database(tmp_path, autojump_cloc
         assert (await settled_spec(cluster)).databases == {"DATABASE_URL": "db"}
 
 
+async def test_excluded_database_does_not_prevent_a_rollback_with_data(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run("database create postgres db --version 17 --storage-class local")
+        await cluster.run("annotate pvc --all orchestr8.io/backup=false")
+        await cluster.run(deploy(cluster, "v1", f"{VOLUME} --database db", script=writer("/data")))
+        await cluster.run(deploy(cluster, "v2", script=writer("/data")))
+        printed = await cluster.run("rollback app/shop --with-data --yes --wait")
+        assert "claim db-postgres17 is left as it is (excluded" in printed and "only in part" in printed
+        assert cluster.storage.read("shop-data") == ["v1", "v1"]
+
+
 async def test_a_database_can_still_be_removed_and_an_idle_rollback_says_so(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.run("database create postgres db")
