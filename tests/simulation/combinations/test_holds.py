@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 
 import pytest
 import trio
@@ -122,9 +121,10 @@ async def revert(shop):
 async def dashboard(shop):
     """Send the requests of the Roll back button."""
     path = f"/orchestr8/v1/revisions/{NAMESPACE}/deployments/shop"
-    number = json.loads(await shop.cluster.run(f"get --raw {path}"))["revisions"][1]["number"]
-    patch = json.loads(await shop.cluster.run(f"get --raw {path}/{number}"))["patch"]
-    await shop.cluster.run(f"patch deploy/shop --type json -p {shlex.quote(json.dumps(patch))}")
+    number = json.loads(await shop.cluster.run(f"get --raw {path}"))["suggested"]
+    request = {"to": f"revision/{number}", "data": False}
+    report = await entrances.post(shop.owner, f"/orchestr8/v1/rewind/{NAMESPACE}/app/shop", request)
+    assert report.has_succeeded, report.text
 
 
 async def watch(shop):
