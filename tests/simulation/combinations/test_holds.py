@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -383,6 +384,6 @@ def test_the_search_notices_a_version_that_returns(monkeypatch):
     scenario = Scenario.parse("seed=1 copy=2; 0s push adds; 1s change-branch-option variable")
     assert "Keeping commit" in check(scenario).story.text()
     monkeypatch.setattr("orchestr8.master.applications.holds.find_hold", lambda *_: None)
-    monkeypatch.setattr("orchestr8.master.applications.preparation.keep_running_image", lambda *_: False)
+    monkeypatch.setattr("orchestr8.master.applications.preparation.keep_running_image", AsyncMock(return_value=False))
     with pytest.raises(Violation, match="a rolled-back version returned"):
         check(scenario)
