@@ -90,6 +90,10 @@ async def read_timeline(api: RequesterApi, target: Scope) -> list[TimelineEntry]
         await turn.pause_if_due()
         if len(rows) < _CHANGES_MAX and entry.key in keys and reader.sees(entry):
             rows += _change_rows(entry)
+    own_labels = set(map(str, boundary.workloads))
+    first = min((each for each in rows if each.workload in own_labels), key=lambda each: each.time, default=None)
+    if first is not None and not first.to:  # nothing ran before the first workload was created
+        rows = [replace(each, to="") if each.time <= first.time else each for each in rows]
     for workload in subject.workloads:
         if api.may(Attributes("list", "apps", revisions_resource(workload.kind), namespace=api.namespace)):
             rows = _with_revisions(rows, WorkloadRevisions(history, api.view, workload, api.deps.clock.now()))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import asynccontextmanager
 
@@ -190,6 +191,9 @@ async def test_deleted_application_has_a_timeline_and_returns_with_its_deleted_c
         await trio.sleep(5)
         timeline = await cluster.run("rollback app/shop --dry-run")
         assert re.search(f"app/shop was deleted\n.*claim {FILES} was deleted", timeline) and "blog" not in timeline
+        entries = json.loads(await cluster.run("get --raw /orchestr8/v1/rewind/default/app/shop"))["entries"]
+        has_target = {each["text"]: bool(each["to"]) for each in entries}
+        assert has_target[f"claim {FILES} was deleted"] and not has_target[f"claim {FILES} was created"]
         assert f"Claim {FILES} is restored from the trash" in await cluster.run("revert app/shop --yes")
         assert (served(cluster), cluster.storage.read(FILES)) == (["v2"], ["v1", "v2", "v2"])
 
