@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import httpx
 
@@ -23,7 +24,7 @@ from tests.support.backup.servers import Garage
 _MASTERS = ("h1", "h2", "h3")  # two of them are also workers, which is the least that survives the loss of a host
 SPARE_HOST = "h4"
 HOSTS = (*_MASTERS, SPARE_HOST)
-_PAUSE_SECONDS = 3
+_PAUSE_SECONDS, _SHORT_PAUSE_SECONDS = 3, 0.5
 _MIRROR = f'{{"spec":{{"registries":[{{"prefix":"docker.io","mirrors":["{REGISTRY}"]}}]}}}}'
 
 
@@ -44,26 +45,44 @@ class Fleet:
 
     def write(self) -> None:
         """Write a row and a file to every application. Each must succeed."""
-        self.for_each(lambda application: [application.write(kind) for kind in application.kinds])
+        self.for_each(Application.write_each_kind)
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
-        """Keep writing to every application. A request may fail, but one that succeeds counts."""
+    def writing(self, among: Iterable[Application] = (), pause_seconds: float = _PAUSE_SECONDS) -> Iterator[None]:
+        """Keep writing to every application, or reading one that has no data. A write that succeeds counts."""
         stop = threading.Event()
 
         def keep_writing(application: Application) -> None:
-            while not stop.wait(_PAUSE_SECONDS):
-                for kind in application.kinds:
-                    with suppress(httpx.HTTPError):
-                        application.write(kind)
+            requests = [partial(application.write, kind) for kind in application.kinds] or [application.read_release]
+            while not stop.wait(pause_seconds):
+                for request in requests:
+                    try:
+                        request()
+                    except httpx.HTTPError as error:
+                        application.failures.append(repr(error))
 
         with ThreadPoolExecutor() as thread:
-            writers = thread.submit(self.for_each, keep_writing)
+            writers = thread.submit(self.for_each, keep_writing, among)
             try:
                 yield
             finally:
                 stop.set()
             writers.result()
+
+    @contextmanager
+    def sparing_others(self, changed: Application) -> Iterator[None]:
+        """Require that the other applications answer every request during the block, and keep their containers.
+
+        They get a second, faster client, because a short outage could fall between the requests of the first.
+        """
+        others = [each for each in self.applications if each is not changed]
+        before = {each.name: each.list_containers() for each in others}
+        for each in others:
+            each.failures.clear()
+        with self.writing(others, _SHORT_PAUSE_SECONDS):
+            yield
+        assert not (failures := {each.name: each.failures for each in others if each.failures}), failures
+        assert (after := {each.name: each.list_containers() for each in others}) == before, (before, after)
 
     def compare(self) -> list[str]:
         """Return how the applications differ from their records."""

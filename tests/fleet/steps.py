@@ -7,8 +7,9 @@ import itertools
 import json
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 from orchestr8.util.trees import remove_tree
 from tests.cluster.api import until
@@ -17,9 +18,16 @@ from tests.fleet import reports
 from tests.fleet.applications.application import Application
 from tests.fleet.applications.wagtail import BAD_MIGRATION
 from tests.fleet.fleet import SPARE_HOST, Fleet
-from tests.fleet.record import Kind
+from tests.fleet.record import Fate, Kind
 
 Step = Callable[[Fleet], None]
+_SNAPSHOT = """
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshot
+metadata: {{name: {claim}}}
+spec:
+  source: {{persistentVolumeClaimName: {claim}}}
+"""
 
 
 def take(fleet: Fleet, step: Step) -> None:
@@ -73,41 +81,96 @@ def upgrade(fleet: Fleet) -> None:
     fleet.for_each(release_newest, [each for each in fleet.applications if len(each.versions) > 1])
 
 
+def _release_next_edition(application: Application) -> None:
+    application.edition += 1
+    application.release()
+
+
+# -- going back with the data -----------------------------------------------------------------------
+
+
 def undo_a_migration_and_change_an_option(fleet: Fleet) -> None:
+    """rollback.md: this sets aside the writes since the release's restore point, and changes no other application."""
     bakery, migration = fleet["bakery"], "home/migrations/0003_tidy_up.py"
     earlier, row, pushed_at = (bakery.edition, bakery.source), bakery.write(Kind.ROW), time.time()
     bakery.edition += 1
     bakery.release({migration: BAD_MIGRATION})
     assert row.name not in bakery.list_rows()
-    bakery.run("rollback app/bakery --with-data --yes --wait")
+    _go_back(fleet, bakery, "--with-data", kept_until=pushed_at, undone_since=time.time())
     bakery.edition, bakery.source = earlier
-    for each in fleet.applications:
-        if each.namespace == bakery.namespace:  # rollback.md: this sets aside the later writes of the whole namespace
-            each.record.allow_loss(pushed_at, time.time())
     bakery.change_an_option()
     (bakery.repository.directory / migration).unlink()  # for the next commit
 
 
-def rewind(fleet: Fleet) -> None:
-    """rollback.md: the objects return to that second, and files to the nearest earlier snapshot or backup."""
-    forge, saved_at = fleet["forge"], time.time()
-    forge.run("volume backup forge-gitea-dir")
-    forge.version = next(each for each in forge.versions if each != forge.version)
-    forge.release()  # a new image takes a restore point, so no older snapshot is the nearest
-    second = int(time.time()) + 1
-    until("that second has ended", time.time, holds=lambda now: now >= second + 1)
-    _release_next_edition(forge)
-    forge.write(Kind.ROW), forge.write(Kind.FILE)
+def rewind_the_bakery(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["bakery"], archived="db")
+
+
+def resume_pushes(fleet: Fleet) -> None:
+    """rollback.md: a rewind pauses pushes until `source sync`, which releases the newest commit again."""
+    bakery = fleet["bakery"]
+    bakery.run("source sync bakery")
+    bakery.edition, bakery.source = bakery.edition + 1, bakery.pushed
+
+
+def rewind_the_forge(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["forge"])
+
+
+def rewind_the_blog(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["blog"])
+
+
+def rewind_the_florist(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["florist"])
+
+
+def _rewind(fleet: Fleet, application: Application, archived: str = "") -> None:
+    """rollback.md: the objects return to that second, and so does the managed PostgreSQL named ``archived``.
+
+    Other data returns to the nearest earlier snapshot or backup.
+    """
+    earlier = application.edition, application.source
+    application.write_each_kind()
+    with _saved(fleet, application, archived) as saved_at:
+        row = application.write(Kind.ROW) if archived else None  # only the archive has it
+        second = int(time.time()) + 1
+        until("that second has ended", time.time, holds=lambda now: now >= second + 1)
+        application.write_each_kind()
+        _release_next_edition(application)
+        at = f"--at '{dt.datetime.fromtimestamp(second, dt.UTC)}'"
+        _go_back(fleet, application, at, kept_until=saved_at, undone_since=second + 1)
+    application.edition, application.source = earlier
+    if row is not None:
+        row.fate = Fate.KEPT
+
+
+def _go_back(fleet: Fleet, application: Application, options: str, *, kept_until: float, undone_since: float) -> None:
+    application.write_each_kind()
     asked_at = time.time()
-    forge.run(f"rollback app/forge --at '{dt.datetime.fromtimestamp(second, dt.UTC)}' --yes")
-    forge.edition -= 1
-    forge.record.allow_loss(saved_at, time.time())
-    forge.record.expect_undone(second + 1, asked_at)
+    with fleet.sparing_others(application):
+        application.run(f"rollback app/{application.name} {options} --yes")
+        ended_at = time.time()
+    application.record.allow_loss(kept_until, ended_at)
+    application.record.expect_undone(undone_since, asked_at)
 
 
-def _release_next_edition(application: Application) -> None:
-    application.edition += 1
-    application.release()
+@contextmanager
+def _saved(fleet: Fleet, application: Application, archived: str) -> Iterator[float]:
+    """Stand in for the periodic snapshots and the daily backup of a directory. Yield up to when they have all data."""
+    saved_at, claims, snapshots = time.time(), application.list_claims(), []
+    for volume in _list_volumes(fleet):
+        if volume["namespace"] != application.namespace or (claim := volume["claim"]) not in claims:
+            continue
+        if volume["storageClass"] == "host-directory":
+            application.run(f"volume backup {claim}")
+        elif not claim.startswith(f"{archived}-postgres"):
+            fleet.shell(f"echo '{_SNAPSHOT.format(claim=claim)}' | orchestr8 apply -f - -n {application.namespace}")
+            application.run(f"wait volumesnapshot/{claim} --for=jsonpath={{.status.readyToUse}}=true --timeout=10m")
+            snapshots.append(claim)
+    yield saved_at
+    for each in snapshots:
+        application.run(f"delete volumesnapshot/{each}")
 
 
 # -- hosts ------------------------------------------------------------------------------------------
@@ -247,7 +310,11 @@ STEPS: list[tuple[Step, bool]] = [
     (roll_back_and_change_an_option, False),
     (upgrade, False),
     (undo_a_migration_and_change_an_option, False),
-    (rewind, False),
+    (rewind_the_bakery, False),
+    (resume_pushes, False),
+    (rewind_the_forge, False),
+    (rewind_the_blog, False),
+    (rewind_the_florist, False),
     (drain, False),
     (move_the_volumes_and_drain, False),
     (lose_a_host, False),

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 import ssl
+import threading
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -25,12 +27,15 @@ class Application:
 
     name: str
     namespace = "default"
+    deployments: tuple[str, ...]  # including its databases
     versions: tuple[str, ...] = ("",)  # the oldest first
     source = ""  # what `get apps` must show under VERSION
     kinds: tuple[Kind, ...] = tuple(Kind)
 
     def __init__(self, shell: Shell, cleanup: ExitStack) -> None:
         self.shell, self.cleanup, self.record = shell, cleanup, Record()
+        self.failures: list[str] = []  # of the requests that ``Fleet.writing`` has sent
+        self._turn = threading.Lock()  # Gitea refuses one of two concurrent uploads to an issue
         self.host = f"{self.name}.example.test"
         self.version, self.edition = self.versions[0], 1
         self.project = shell.cluster.lab.directory / self.name  # on the operator's own computer, so it is never lost
@@ -86,6 +91,31 @@ class Application:
         """Copy the project to the node, and run `orchestr8 deploy` in its directory there."""
         return self.shell(f"cp -r {self.project} .; cd {self.name}; orchestr8 deploy {options}")
 
+    def list_pods(self) -> list[dict]:
+        """Return the pod of each Deployment. They are found by name, to be independent of the boundary under test."""
+        listed = json.loads(self.run("get pods -o json", quiet=True))["items"]
+        pods = [each for each in listed if "deletionTimestamp" not in each["metadata"]]
+        found = [
+            (owner["name"].rpartition("-")[0], pod)
+            for pod in pods
+            for owner in pod["metadata"].get("ownerReferences", ())
+            if owner["kind"] == "ReplicaSet"
+        ]
+        assert set(self.deployments) <= {name for name, _ in found}, [each["metadata"]["name"] for each in pods]
+        return [pod for name, pod in found if name in self.deployments]
+
+    def list_containers(self) -> set[tuple[str, str, int]]:
+        """Return the pod, the ID and the number of restarts of each container."""
+        return {
+            (pod["metadata"]["name"], each["containerID"], each["restartCount"])
+            for pod in self.list_pods()
+            for each in pod["status"]["containerStatuses"]
+        }
+
+    def list_claims(self) -> set[str]:
+        volumes = (each for pod in self.list_pods() for each in pod["spec"].get("volumes", ()))
+        return {each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each}
+
     # -- the client ---------------------------------------------------------------------------------
 
     def connect(self) -> None:
@@ -99,10 +129,16 @@ class Application:
 
     def write(self, kind: Kind) -> Write:
         """Write once, without a retry. Raises httpx.HTTPError."""
-        write = self.record.begin(kind, time.time())
-        path = self.write_row(write.name) if kind is Kind.ROW else self.write_file(f"{write.name}.txt", write.content)
-        write.acknowledge(time.time(), path or "")
+        with self._turn:
+            write = self.record.begin(kind, time.time())
+            name = write.name
+            path = self.write_row(name) if kind is Kind.ROW else self.write_file(f"{name}.txt", write.content)
+            write.acknowledge(time.time(), path or "")
         return write
+
+    def write_each_kind(self) -> None:
+        for kind in self.kinds:
+            self.write(kind)
 
     def compare(self) -> list[str]:
         """Return how the application differs from the record."""

@@ -77,6 +77,7 @@ _ISSUES = f"/api/v1/repos/{USER}/notes/issues"
 
 class Gitea(Application):
     name = namespace = "forge"
+    deployments = ("server", "db")
     versions = ("1.25.4", "1.25.5")
 
     @classmethod

@@ -40,6 +40,7 @@ export default function Home() {
 
 class NextJs(Application):
     name = "florist"
+    deployments = ("florist",)
     source = "florist:"
     kinds = ()
 

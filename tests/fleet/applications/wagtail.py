@@ -69,7 +69,9 @@ class Migration(migrations.Migration):
 
 class Wagtail(Application):
     name = "bakery"
+    deployments = ("bakery", "db")
     versions = tuple(_VERSIONS)
+    pushed: str  # the newest commit, which is not ``source`` after a rollback
 
     @classmethod
     def download(cls) -> Path:
@@ -137,7 +139,7 @@ class Wagtail(Application):
         requirements = "\n".join([f"wagtail=={self.version}", *_LIBRARIES.split()])
         page = _PAGE.replace("EDITION", str(self.edition))
         files = {"requirements.txt": requirements.encode(), "home/templates/home/home_page.html": page.encode()} | files
-        self.source = self.repository.commit(files, f"Publish edition {self.edition}")[:7]
+        self.source = self.pushed = self.repository.commit(files, f"Publish edition {self.edition}")[:7]
 
     def _submit(self, path: str, fields: dict[str, str]) -> httpx.Response:
         fields |= {"csrfmiddlewaretoken": self.http.cookies["csrftoken"]}

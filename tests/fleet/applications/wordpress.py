@@ -49,6 +49,7 @@ _OFFLINE = "define('WP_HTTP_BLOCK_EXTERNAL', true); define('DISABLE_WP_CRON', tr
 
 class WordPress(Application):
     name = "blog"
+    deployments = ("blog", "blog-db")
     source = "wordpress:6"
 
     @classmethod
