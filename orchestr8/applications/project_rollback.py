@@ -1,11 +1,12 @@
 """Choose the revisions that undo the last release of a Compose project. Pure.
 
 A release stamps each workload whose pod template it changes, and a rollback restores the earlier stamp. Repeating
-the rollback therefore goes back by another release.
+the rollback therefore goes back by another release. A later `set env` or `set image` is undone first.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY, Docu
 from orchestr8.errors import Conflict, NotFound
 
 _ALONE = "To roll back one service: orchestr8 rollback deploy/SERVICE -n NAMESPACE"
+_SECOND_CHARS = len("2027-03-01T18:00:00")
 
 
 class ServiceRevisions(NamedTuple):
@@ -25,7 +27,6 @@ class ProjectRollback(NamedTuple):
     """``added`` has the workloads that the release created. They keep running, because a rollback deletes nothing."""
 
     released_at: str
-    release: str
     targets: dict[str, Revision]
     added: list[str]
 
@@ -35,7 +36,9 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
     last = max((_stamp(each.workload["metadata"]) for each in services.values()), default=("", ""))
     if not any(last):
         raise NotFound(f"app/{name} has no record of which services were released together. {_ALONE}")
-    plan = ProjectRollback(*last, {}, [])
+    if edit := _undo_last_edit(services, last):
+        return edit
+    plan = ProjectRollback(last[0], {}, [])
     for key, (workload, revisions, never_served) in services.items():
         if _stamp(workload["metadata"]) != last:
             continue
@@ -56,6 +59,29 @@ def plan_project_rollback(name: str, services: Mapping[str, ServiceRevisions]) -
             f"the last release of app/{name} only created services, which have no earlier revision. {_ALONE}"
         )
     return plan
+
+
+def _undo_last_edit(services: Mapping[str, ServiceRevisions], release: tuple[str, str]) -> ProjectRollback | None:
+    """An edit keeps the stamp. Only images and variables count, so that a restart does not hide a bad release."""
+    edits: dict[str, dict[str, Revision]] = defaultdict(dict)
+    for key, (_, revisions, never_served) in services.items():
+        if (current := next((each for each in revisions.values() if each.is_current), None)) is None:
+            continue
+        stamp, edited_at = _stamp(current.metadata), current.metadata.get("creationTimestamp", "")
+        earlier = [
+            each
+            for each in revisions.values()
+            if _stamp(each.metadata) == stamp and each.first_use < current.first_use
+            if not (each.outcome or each.number in never_served or was_rolled_back(each, revisions.values()))
+            if _settings(each) != _settings(current)
+        ]
+        if earlier and (stamp == release or edited_at[:_SECOND_CHARS] > release[0][:_SECOND_CHARS]):
+            edits[edited_at][key] = max(earlier, key=lambda each: each.number)
+    return ProjectRollback(max(edits), edits[max(edits)], []) if edits else None
+
+
+def _settings(revision: Revision) -> list[tuple[object, object]]:
+    return [(each.get("image"), each.get("env")) for each in revision.template["spec"]["containers"]]
 
 
 def _stamp(metadata: Document) -> tuple[str, str]:

@@ -20,7 +20,7 @@ from orchestr8.api.operation import REWIND, SUCCEEDED
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation import steady
 from tests.simulation.combinations import entrances
-from tests.simulation.combinations.descriptions import JOB, compose_file, deploy_command, first_options
+from tests.simulation.combinations.descriptions import JOB, deploy_command, first_options
 from tests.simulation.combinations.programs import BLOG, BLOG_DATABASE, DATABASE, OK
 from tests.simulation.combinations.rewinds import newest_point, take_snapshots
 from tests.simulation.combinations.run import owned_cluster
@@ -86,13 +86,7 @@ async def bad_image(shop):
 
 
 async def bad_variable(shop):
-    """A project has its variables in its file."""
-    images, version = shop.owner.images, shop.owner.version("shop")
-    if shop.site.project:
-        text = compose_file(shop.site, images.publish(version), environment={"MODE": "bad"})
-        await shop.run(f"deploy {images.check_out(version, {'compose.yaml': text})} --name shop -n {NAMESPACE}")
-    else:
-        await shop.run("set env app/shop MODE=bad")
+    await shop.run("set env app/shop MODE=bad")
     await shop.run("rollout status app/shop")
 
 

@@ -41,6 +41,10 @@ async def test_services_of_a_release_are_rolled_back_together(tmp_path, autojump
         await cluster.run("rollout pause deploy/web -n shop")
         assert "is paused" in await cluster.fail("rollout undo app/shop -n shop", 4)
         await cluster.run("rollout resume deploy/web -n shop")
+        for line in ("set env deploy/cache MODE=bad", "rollout restart deploy/web", "rollout status app/shop"):
+            await cluster.run(f"{line} -n shop")
+        assert "deployment/cache rolled back" in await cluster.run("rollout undo app/shop -n shop --wait")
+        assert not cluster.pods("cache", "shop")[0].spec.containers[0].env
         assert running() == "cache:2 mail:3 web:3"
         for expected in ("cache:2 mail:1 web:1", "cache:1 mail:1 web:1"):
             await cluster.run("rollout undo app/shop -n shop --wait")
