@@ -170,7 +170,11 @@ def _point_rows(
 
 
 def _with_points(rows: list[TimelineEntry], points: Sequence[tuple[str, PointRow]]) -> list[TimelineEntry]:
-    """A release goes back to its own restore point, which precedes its migration. Other points get a row each."""
+    """A release goes back to its own restore point, which precedes its migration. Other points get a row each.
+
+    No row leads to a release that has failed or was rolled back. Only the undo of a rewind may.
+    """
+    undone = {(each.workload, each.revision) for each in rows if each.outcome not in ("", "current")}
     result = list(rows)
     for position, (workload, point) in enumerate(points):
         end = points[position + 1][1].taken_at if points[position + 1 :] else point.taken_at + _OPERATION_MAX
@@ -186,11 +190,12 @@ def _with_points(rows: list[TimelineEntry], points: Sequence[tuple[str, PointRow
                 and point.change.startswith("the change to ")
             )
         ]
+        to = "" if (workload, point.revision) in undone else point.id
         if own:
             first = min(own, key=lambda index: result[index].time)
-            result[first] = replace(result[first], to=point.id, point=point)
+            result[first] = replace(result[first], to=point.id if result[first].to == point.id else to, point=point)
         else:
-            result.append(TimelineEntry(point.taken_at, RESTORE_POINT, f"before {point.change}", point.id, point=point))
+            result.append(TimelineEntry(point.taken_at, RESTORE_POINT, f"before {point.change}", to, point=point))
     return result
 
 

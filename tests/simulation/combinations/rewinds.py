@@ -103,8 +103,8 @@ async def roll_back_with_data(owner: Owner, app: str, kind: str, sharing: str, t
     moment, site = "--with-data", owner.site(app)
     await owner.wait_until(lambda: not owner.unfinished(), 20)  # a release refuses it
     point = await newest_point(owner, f"{kind}/{app}") if to == "point" else ""
-    # The undo of a failed release takes a point too. It has the flawed version, which an owner would not ask for.
-    if point and not any(each.flaw for each in owner.images.versions if each.app == app):
+    # Unlike the timeline, the history lists every point, also one with a flawed version that no owner would ask for.
+    if point and (kind == "app" or not any(each.flaw for each in owner.images.versions if each.app == app)):
         moment = f"--to-point {point}"
     options, stores = _confirm(owner, site, sharing)
     known = len(owner.discards)

@@ -220,5 +220,8 @@ async def test_release_that_was_rolled_back_is_never_suggested(shop, autojump_cl
             assert served(cluster) == [version]
         refusal = await cluster.fail("rollback app/shop --yes", 3)
         assert "shop:v3 (revision 3, rolled back)" in refusal and "not rolled back" in refusal
+        assert re.findall(r"(shop:v\d)(?: \([^)]*\))?; undo: --to-point", refusal) == ["shop:v2"], (
+            "only that leads to v1"
+        )
         await cluster.run("rollback app/shop --to-revision 3 --wait")
         assert served(cluster) == ["v3"]
