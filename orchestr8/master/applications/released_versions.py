@@ -5,7 +5,7 @@ The record is in the Application's status, because a rollback restores everythin
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -40,7 +40,7 @@ class VersionHistory:
         self.key = f"{workload.kind.lower()}/{workload.metadata.name}"
         self.images = images_of(codec.to_builtins(workload))
         recorded = app.status.released_versions.get(self.key, "").split()
-        self._versions = [Version(*each.split("/")[:2]) for each in recorded] or _served_versions(view, workload)
+        self._versions = [*map(_parse, recorded)] or _served_versions(view, workload)
         self.running = self._find(self.images)
         self.rolled_back = (
             self._versions[: self._versions.index(self.running)] if self.running in self._versions else []
@@ -57,13 +57,27 @@ class VersionHistory:
     def after_release(self, before: Sequence[str], files: str) -> str:
         """Return the record after a release that found the images ``before``. One that kept them ends no hold."""
         latest = [self.running._replace(files=files or self.running.files), *([self._find(before)] if before else ())]
-        versions: dict[str, Version] = {}
-        for each in (*(latest if before != self.images else ()), *self._versions):
-            versions.setdefault(each.images, each)
-        return " ".join("/".join(filter(None, each)) for each in list(versions.values())[:_VERSIONS_KEPT])
+        return _format((*(latest if before != self.images else ()), *self._versions))
 
     def _find(self, images: Sequence[str]) -> Version:
         return next((each for each in self._versions if each.images == digest(images)), Version(digest(images)))
+
+
+def with_earlier_versions(record: Mapping[str, str], earlier: Mapping[str, str]) -> dict[str, str]:
+    """Return the record, followed by that of a deleted application with the same name."""
+    both = {key: f"{record.get(key, '')} {earlier.get(key, '')}".split() for key in (*record, *earlier)}
+    return {key: _format(map(_parse, versions)) for key, versions in both.items()}
+
+
+def _parse(text: str) -> Version:
+    return Version(*text.split("/")[:2])
+
+
+def _format(newest_first: Iterable[Version]) -> str:
+    versions: dict[str, Version] = {}
+    for each in newest_first:
+        versions.setdefault(each.images, each)
+    return " ".join("/".join(filter(None, each)) for each in list(versions.values())[:_VERSIONS_KEPT])
 
 
 def _served_versions(view: View, workload: Workload) -> list[Version]:

@@ -44,6 +44,7 @@ from orchestr8.master.past.moments import POINT_FORMAT, time_of
 from orchestr8.master.past.objects import Change, TemplateChange, database_changes, find_change, template_changes
 from orchestr8.master.past.plan import RewindPlan
 from orchestr8.master.past.planner import check_permissions, plan_rewind, rewind_api, rollout_api
+from orchestr8.master.past.rolled_back import restore_version_record
 from orchestr8.master.past.scope import parse_target
 from orchestr8.master.past.state import RewindState
 from orchestr8.master.past.stopping import resumed, stopped
@@ -199,6 +200,8 @@ class _Rewind:
         await Workloads(run, self._api, self._state).start()
         state = self._state
         await self._remove_replaced_claim()
+        if state.revisions is None and self._scope.kind == APPLICATION:
+            await restore_version_record(self._api, self._scope.name, time_of(state.to))
         run.print(
             RESULT, *state.remarks, f"To undo this {self._noun}: {undo_rewind_command(run.operation, state.point)}"
         )
