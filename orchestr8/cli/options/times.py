@@ -18,8 +18,11 @@ _UNIT_SECONDS = {
     **dict.fromkeys(("d", "day", "days"), 86_400),
     **dict.fromkeys(("w", "week", "weeks"), 7 * 86_400),
 }
-_AMOUNT_WORDS = {"a": 1, "an": 1, "one": 1, "half a": 0.5, "half an": 0.5}
-_AMOUNT = re.compile(r"(?:(\d+(?:\.\d+)?) ?|(half an?|an?|one) )([a-z]+)(?:,? and |, | )?")
+_NUMBER_WORDS = ("one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
+_AMOUNT_WORDS = {"half a": 0.5, "half an": 0.5, "a": 1, "an": 1, "fifteen": 15, "twenty": 20, "thirty": 30} | {
+    word: number for number, word in enumerate(_NUMBER_WORDS, 1)
+}
+_AMOUNT = re.compile(rf"(?:(\d+(?:\.\d+)?) ?|({'|'.join(_AMOUNT_WORDS)}) )([a-z]+)(?:,? and |, | )?")
 _WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _WEEKDAY_NUMBERS = {name: number for number, day in enumerate(_WEEKDAYS) for name in (day, day[:3])}
 _DAY = r"\d{4}-\d\d-\d\d|today|yesterday|(?:last )?(?:mon|tue|wed|thu|fri|sat|sun)[a-z]{0,6}"

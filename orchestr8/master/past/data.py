@@ -68,6 +68,7 @@ class DataPlan:
                 )
             self.add(data)
             self._versions.append(versions)
+            self._warn_of_writes_in_trash(versions, data)
         elif unprotected is not None:
             self.leave(unprotected, must_ask=not moment.is_undo)
         elif moment.is_undo:
@@ -77,6 +78,15 @@ class DataPlan:
                 f"nothing was changed, because claim {claim} has no snapshot or backup from before that time: "
                 f"{versions.describe_earliest(at)}. To go back without the data: orchestr8 rollout undo "
                 f"{self._subject.arguments}"
+            )
+
+    def _warn_of_writes_in_trash(self, versions: ClaimVersions, data: EarlierClaimData) -> None:
+        """If a deleted claim returns from a backup, the rewind has no present data that its undo could bring back."""
+        api, later = self._api, versions.first_trashed_after(data.at)
+        if later and later.entry and not data.entry and not present_volume(api.view, api.namespace, data.claim):
+            api.warn(
+                f"the later writes to the deleted claim {data.claim} stay in the trash. To get them instead: "
+                f"orchestr8 volume restore {data.claim} -n {api.namespace} --from {later.entry.id}"
             )
 
     async def add_deleted_claim(self, versions: ClaimVersions, since: dt.datetime) -> None:

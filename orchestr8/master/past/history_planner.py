@@ -51,7 +51,9 @@ async def plan_history(
         {key_in(api, ref) for ref in each.of(scope).members if ref.kind in MEMBER_KINDS} for each in (earlier, present)
     )
     if not (earlier.of(scope).workloads or (is_undo and present.of(scope).workloads)):
-        raise NotFound(f"{subject.target} did not exist at that time: see `orchestr8 rollback {subject.arguments}`")
+        listing = f"rollback {subject.arguments}" if subject.workloads else f"history -n {api.namespace} --deleted"
+        now_too = "" if subject.workloads else ", and does not exist now"
+        raise NotFound(f"{subject.target} did not exist at that time{now_too}: see `orchestr8 {listing}`")
     keys = members | {key_in(api, ref) for ref in plan.sharing.others if moment.data and then.find(key_in(api, ref))}
     if is_undo:  # the rewind may have reached a database that the application was not using
         keys |= {key for key in later if key.kind == CLAIM or then.find(key)}

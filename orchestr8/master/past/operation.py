@@ -151,7 +151,8 @@ class _Rewind:
         api = self._api
         for change in await self._changes(api, resumed):
             await change.send(api)
-        self._run.print(WARNING, *api.warnings)
+        if not self._parameters.token:  # otherwise the user has seen them with the plan
+            self._run.print(WARNING, *api.warnings)
         await self._run.succeed({})
 
     async def perform(self) -> None:

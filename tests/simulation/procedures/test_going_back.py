@@ -103,7 +103,7 @@ async def test_cancellation_during_an_outage_of_the_target_stops_nothing(shop, m
             nursery.start_soon(cluster.attempt, f"rollback app/shop --at {at} --yes")
             await trio.sleep(60)
             with trio.fail_after(15):
-                await cluster.run(f"rollout cancel {rewinds(cluster)[0].name}")
+                await cluster.run("rollout cancel app/shop")
                 await cluster.wait_for("the rewind has ended", lambda: rewinds(cluster)[0].is_finished)
         assert rewinds(cluster)[0].status.phase == "Cancelled"
         assert (names(cluster.pods("shop-")), cluster.storage.read(FILES)) == (pods, ["v1", "v2"])
@@ -208,6 +208,23 @@ async def test_claim_that_was_deleted_while_in_use_returns_with_its_application(
         await trio.sleep(5)
         assert f"Claim {FILES} is restored from" in await cluster.run(f"{command.format(at=at)} --yes")
         assert (served(cluster), cluster.storage.read(FILES)) == (["v1"], ["v1", "v1"])
+
+
+@pytest.mark.parametrize("rolled_back", [True, False], ids=["revert", "rewind"])
+async def test_bad_version_stays_held_after_the_application_was_deleted(shop, rolled_back, autojump_clock):
+    async with shop() as cluster:
+        tag = cluster.push("registry.test/shop:latest", writer("/data"))
+        await cluster.run(f"deploy --image {tag}")
+        at = await settled_time(cluster)
+        await trio.sleep(2)
+        cluster.push(tag, f"echo migrated > /data/log; {writer('/data')}")
+        await cluster.run(f"deploy --image {tag}")
+        if rolled_back:
+            await cluster.run("rollback app/shop --with-data --yes")
+        await cluster.run("delete app/shop")
+        await cluster.run("revert app/shop --yes" if rolled_back else f"rollback app/shop --at {at} --yes")
+        assert "Keeping " in await cluster.fail(f"deploy --image {tag} -e COLOR=red", 0)
+        assert "migrated" not in cluster.storage.read(FILES)
 
 
 async def test_release_that_was_rolled_back_is_never_suggested(shop, autojump_clock):

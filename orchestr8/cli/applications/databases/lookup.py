@@ -26,12 +26,9 @@ def find_database(cluster: Cluster, name: str) -> Database:
     """Raises Failure if there is no such database."""
     deployment = read_objects(cluster, {"Deployment": check_name(name)}).get("Deployment")
     if deployment is None or (found := Database.of(deployment)) is None:
-        hint = (
-            "see `orchestr8 database list -A`, or create it: "
-            f"orchestr8 database create postgres {name} -n {cluster.namespace}"
-        )
+        create = f"orchestr8 database create postgres {name} -n {cluster.namespace}"
         message = f"there is no database {name} in namespace {cluster.namespace}"
-        raise Failure(message, f"{hint} -n {cluster.namespace}", NOT_FOUND)
+        raise Failure(message, f"see `orchestr8 database list -A`, or create it: {create}", NOT_FOUND)
     return found
 
 

@@ -7,7 +7,7 @@ import click
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
 from orchestr8.api.operation import PLURAL
 from orchestr8.cli.objects.operations.progress import RECONNECT_LIMIT_SECONDS, operation_path, run_with_progress
-from orchestr8.cli.objects.operations.releases import print_site, resolve_releases
+from orchestr8.cli.objects.operations.releases import print_site, resolve_operations
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
@@ -28,8 +28,8 @@ def follow(cluster: Cluster, what: str) -> None:
     """Wait for an operation, or show its result.
 
     An operation is a release, drain, clone, database upgrade, backup, restore, move or rollback, and
-    `orchestr8 get operations -A` lists them. app/NAME or deploy/NAME selects its releases, and node/NAME a node's
-    drains. If the operation fails, so does this command.
+    `orchestr8 get operations -A` lists them. app/NAME or deploy/NAME selects its releases and rewinds, and node/NAME
+    a node's drains. If the operation fails, so does this command.
     """
     namespace, names = _resolve(cluster, what, or_last=True)
     seconds = DRAIN_RECONNECT_SECONDS if namespace == DRAIN_NAMESPACE else RECONNECT_LIMIT_SECONDS
@@ -45,9 +45,9 @@ def follow(cluster: Cluster, what: str) -> None:
 def cancel(cluster: Cluster, what: str) -> None:
     """Cancel an operation, and wait until it is undone.
 
-    `orchestr8 get operations -A` lists the names. app/NAME or deploy/NAME selects its running and waiting releases,
-    and node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the command
-    then fails.
+    `orchestr8 get operations -A` lists the names. app/NAME or deploy/NAME selects its unfinished releases and
+    rewinds, and node/NAME a node's drains. An operation that is already switching to new data finishes instead, and the
+    command then fails.
     """
     namespace, names = _resolve(cluster, what, or_last=False)
     denial: Forbidden | None = None
@@ -95,4 +95,4 @@ def _resolve(cluster: Cluster, what: str, *, or_last: bool) -> tuple[str, list[s
     may_be_drain = plural == PLURAL and cluster.explicit_namespace is None
     if may_be_drain and any(each["name"] == name for each in cluster.api.get(DRAINS_PATH)["items"]):
         return DRAIN_NAMESPACE, [name]
-    return cluster.namespace, resolve_releases(cluster, what, or_last=or_last)
+    return cluster.namespace, resolve_operations(cluster, what, or_last=or_last)

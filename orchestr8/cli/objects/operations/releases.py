@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, describe_release_conflict
+from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE, REWIND, describe_release_conflict
 from orchestr8.applications.objects import Document
 from orchestr8.applications.release_request import ReleaseResult
 from orchestr8.cli.objects.operations.progress import operation_path, run_with_progress
@@ -27,31 +27,30 @@ def print_release(cluster: Cluster, name: str) -> None:
     print_site(cluster, result)
 
 
-def resolve_releases(cluster: Cluster, what: str, *, or_last: bool = False) -> list[str]:
-    """Return the operation that ``what`` names, or the unfinished releases of deploy/NAME, the active one first.
+def resolve_operations(cluster: Cluster, what: str, *, or_last: bool = False) -> list[str]:
+    """Return the operation that ``what`` names, or its unfinished releases and rewinds, the active one first.
 
-    With ``or_last``, return the newest release of deploy/NAME if all have finished.
+    With ``or_last``, return the newest of them if all have finished.
     """
     kind, _, name = what.rpartition("/")
     if not kind:
         with contextlib.suppress(Forbidden):  # requesters may follow and cancel an operation without listing any
-            return [each["metadata"]["name"] for each in unfinished_releases(cluster, cluster.namespace, name)] or [
-                name
-            ]
+            found = _unfinished(_operations(cluster, cluster.namespace, _targets("Deployment", name)))
+            return [each["metadata"]["name"] for each in found] or [name]
     if not kind or (resource := cluster.find(kind)).plural == PLURAL:
         return [name]
-    if resource.kind != "Deployment" and not resource.is_application:
-        raise BadRequest(
-            f"only an application or a Deployment has releases. To roll {what} back: "
-            f"orchestr8 rollout undo {what} -n {cluster.namespace}"
-        )
-    if releases := unfinished_releases(cluster, cluster.namespace, name):
-        return [each["metadata"]["name"] for each in releases]
-    if or_last and (releases := _releases(cluster, cluster.namespace, name)):
-        return [max(releases, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
+    if resource.kind not in ("Deployment", "StatefulSet", "DaemonSet") and not resource.is_application:
+        raise BadRequest(f"{what} has no releases or rewinds: name an application, a workload or an operation")
+    found = _operations(
+        cluster, cluster.namespace, _targets("Deployment" if resource.is_application else resource.kind, name)
+    )
+    if running := _unfinished(found):
+        return [each["metadata"]["name"] for each in running]
+    if or_last and found:
+        return [max(found, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
     SelectionOptions().objects(cluster, [what])  # raises an error if the object is missing
-    hint = f"to list its revisions: orchestr8 rollout history {what} -n {cluster.namespace}"
-    raise Failure(f"no release of {what} is running", hint, NOT_FOUND)
+    hint = f"to go back to an earlier revision: orchestr8 rollback {what} -n {cluster.namespace}"
+    raise Failure(f"no release or rewind of {what} is running", hint, NOT_FOUND)
 
 
 def check_no_release(cluster: Cluster, item: ResourceRef) -> None:
@@ -64,20 +63,31 @@ def check_no_release(cluster: Cluster, item: ResourceRef) -> None:
                 raise Conflict(describe_release_conflict(each["metadata"]["name"], item.namespace, item.name))
 
 
-def _releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:
+def unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:
+    found = _unfinished(_operations(cluster, namespace, _targets("Deployment", deployment)))
+    return [each for each in found if each["spec"]["type"] == RELEASE]
+
+
+def _targets(kind: str, name: str) -> set[str]:
+    """An application, its main workload and a database's server have the same name."""
+    kinds = ("deployment", "application", "app", "database") if kind == "Deployment" else (kind.lower(),)
+    return {f"{each}/{name}" for each in kinds}
+
+
+def _operations(cluster: Cluster, namespace: str, targets: set[str]) -> list[Document]:
     try:
         operations = cluster.api.get(f"/apis/{API_VERSION}/namespaces/{quote(namespace)}/{PLURAL}")["items"]
     except NotFound:  # no leader has defined the kind yet
         return []
-    wanted = {(RELEASE, f"{kind}/{deployment}") for kind in ("deployment", "application")}
-    return [each for each in operations if (each["spec"]["type"], each["spec"]["target"]) in wanted]
+    return [
+        each for each in operations if each["spec"]["type"] in (RELEASE, REWIND) and each["spec"]["target"] in targets
+    ]
 
 
-def unfinished_releases(cluster: Cluster, namespace: str, deployment: str) -> list[Document]:
-    found = _releases(cluster, namespace, deployment)
-    releases = (each for each in found if each.get("status", {}).get("phase") not in FINAL_PHASES)
+def _unfinished(operations: list[Document]) -> list[Document]:
+    running = (each for each in operations if each.get("status", {}).get("phase") not in FINAL_PHASES)
     return sorted(
-        releases, key=lambda each: (not each.get("status", {}).get("committed"), each["metadata"]["creationTimestamp"])
+        running, key=lambda each: (not each.get("status", {}).get("committed"), each["metadata"]["creationTimestamp"])
     )
 
 

@@ -170,7 +170,8 @@ def _describe_result(request: RewindRequest, plan: Document) -> Iterator[str]:
     if plan["usesHistory"]:
         at = local_time(plan["at"])
         own = [f"claim {claim} to {time}" for claim, time in claims.items() if time != at]
-        verb, parts = "rewound", [f"its objects to {at}", *own]
+        exact = "".join(f" and claim {claim}" for claim, time in claims.items() if time == at)
+        verb, parts = "rewound", [f"its objects{exact} to {at}", *own]
         if not own and not plan["isPartial"]:
             yield f"{scope} rewound to {at}"
             return

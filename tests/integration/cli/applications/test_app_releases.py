@@ -69,7 +69,7 @@ def test_following_a_deployment_shows_its_finished_release(admin: Cli) -> None:
     assert "deployment.apps/web created" in release(admin, "finished", {}, timeoutSeconds=0)
     result = admin("rollout follow deploy/web -n finished")
     assert "deployment.apps/web created" in result.output, result.output
-    assert "no release of deploy/web is running" in admin("rollout cancel deploy/web -n finished").output
+    assert "no release or rewind of deploy/web is running" in admin("rollout cancel deploy/web -n finished").output
 
 
 @pytest.mark.parametrize(

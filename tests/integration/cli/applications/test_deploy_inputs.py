@@ -96,8 +96,8 @@ def test_env_file_that_is_not_read_again_or_is_overridden_is_reported(cli: Cli, 
 @pytest.mark.parametrize(
     ("what", "code", "text"),
     [
-        ("deploy/idle", 3, "no release of deploy/idle is running"),
-        ("sts/db", 1, "only an application or a Deployment has releases"),
+        ("deploy/idle", 3, "no release or rewind of deploy/idle is running"),
+        ("svc/db", 1, "svc/db has no releases or rewinds"),
     ],
 )
 def test_cancel_explains_a_workload_without_a_release(cli: Cli, what: str, code: int, text: str) -> None:
