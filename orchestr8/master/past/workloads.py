@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import partial
 
 import trio
 
@@ -47,12 +46,12 @@ class Workloads:
             await patch_workload(self._api, key, stopped, dry_run=True)
 
     async def stop(self) -> None:
+        """All stop at once, to keep the hold short. The requests in flight have finished, so none needs a database."""
         await propose_steps(self._run.deps, self._rescue_step, author=self._api.identity.user)
         self._run.progress.step("stopping the pods")
-        for group in reversed(self._start_order()):
-            for key in group:
-                await patch_workload(self._api, key, stopped)
-            await self._wait_until_gone(partial(self.pods, group))
+        for key in self._state.workloads:
+            await patch_workload(self._api, key, stopped)
+        await self._wait_until_gone(self.pods)
         await self._wait_until_gone(lambda: self._reachable(lock_steps.pods_using(self._api.view, self._volumes())))
         await propose_steps(self._run.deps, self._take_over_step)
 
