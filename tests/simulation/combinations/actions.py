@@ -408,11 +408,20 @@ async def cordon(owner: Owner, node: str, seconds: str) -> None:
 
 @action(NODES, ("5", "20", "90"))
 async def taint(owner: Owner, node: str, seconds: str) -> None:
+    """A release checks only at its start that the next pod can start, as the reference's limitations say."""
     owner.world.happened["taints"] += 1
     key = f"repair{owner.world.happened['taints']}"
     if not (await owner.attempt(f"taint node {node} {key}=yes:NoSchedule")).exit_code:
-        await trio.sleep(int(seconds))
-        await owner.insist(f"taint node {node} {key}-", unless=lambda: not _has_taint(owner, node, key))
+        releases = (each for each in owner.unfinished() if each.spec.type == operations.RELEASE)
+        releasing = {(each.namespace, each.spec.target.rpartition("/")[2]) for each in releases}
+
+        def is_caught(site: Site, outcome: str) -> bool:
+            is_tied = any(owner.node(each, site.namespace) == node for each in site.stores)
+            return is_tied and (site.namespace, site.app) in releasing
+
+        with owner.excusing(is_caught):
+            await trio.sleep(int(seconds))
+            await owner.insist(f"taint node {node} {key}-", unless=lambda: not _has_taint(owner, node, key))
 
 
 def _has_taint(owner: Owner, node: str, key: str) -> bool:
