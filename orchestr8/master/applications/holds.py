@@ -71,9 +71,15 @@ async def keep_running_image(session: ReleaseSession, planner: Planner, plan: Re
         if images == history.images:  # as in an edit, whose release command may be that of the bad version
             session.keeps_version |= bool(history.rolled_back and request.application.edit)
             continue
-        is_rolled_back, name = history.has_rolled_back(images), with_short_digest(images[0])
+        name, has_bad_files = (
+            with_short_digest(images[0]),
+            history.has_rolled_back_files(source_files(session, planned.key[1])),
+        )
+        is_rolled_back = history.has_rolled_back(images) or (
+            not has_bad_files and history.has_rolled_back_build(images)
+        )
         if not planner.can_keep_image:
-            if is_rolled_back or history.has_rolled_back_files(source_files(session, planned.key[1])):
+            if is_rolled_back or has_bad_files:
                 raise _refusal(request, planned.title, name)
         elif _names_other_image(request, history.images[0]):
             return False
@@ -85,7 +91,7 @@ async def keep_running_image(session: ReleaseSession, planner: Planner, plan: Re
             if session.checkout is not None:  # a new source must not record the commit as released
                 await session.run.write(change_cause=f"{KEPT_CAUSE}{kept}"[:CHANGE_CAUSE_CHARS])
             return True
-        elif history.has_rolled_back_files(source_files(session, planned.key[1])):
+        elif has_bad_files:
             raise _refusal(request, planned.title, name)
     return False
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import Application
 from orchestr8.api.encoding import codec
+from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.names import digest, object_name
 from orchestr8.applications.plan import images_of
@@ -21,6 +22,7 @@ from orchestr8.master.applications.state import ReleaseState
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage.restore_points.notes import revisions_of
+from orchestr8.master.volume_rules.image_backups import is_named
 from orchestr8.store.view import View
 
 _VERSIONS_KEPT = 10
@@ -37,6 +39,7 @@ class VersionHistory:
     """``rolled_back`` has the versions that ran after the present one."""
 
     def __init__(self, view: View, app: Application, workload: Workload) -> None:
+        self._view = view
         self.key = f"{workload.kind.lower()}/{workload.metadata.name}"
         self.images = images_of(codec.to_builtins(workload))
         recorded = app.status.released_versions.get(self.key, "").split()
@@ -50,6 +53,13 @@ class VersionHistory:
         """`--every` adds digests to names that had none."""
         names = {digest(images), digest([each.partition("@")[0] for each in images])}
         return self.running.images not in names and any(each.images in names for each in self.rolled_back)
+
+    def has_rolled_back_build(self, images: Sequence[str]) -> bool:
+        """A built image is named after its whole directory, so a file that it does not contain gives it a new name."""
+        loaded = self._view.list(LoadedImage)
+        digests = {each.manifest_digest for each in loaded if is_named(each, images[0])}
+        names = {name for each in loaded if each.manifest_digest in digests for name in each.spec.names}
+        return self.images[0] not in names and any(self.has_rolled_back([name, *images[1:]]) for name in names)
 
     def has_rolled_back_files(self, files: str) -> bool:
         return files not in ("", self.running.files) and any(each.files == files for each in self.rolled_back)

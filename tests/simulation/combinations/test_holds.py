@@ -179,6 +179,12 @@ async def deploy_build_argument(shop):
         await shop.run(f"{shop.line} --build-arg ''")
 
 
+async def deploy_other_file(shop):
+    """The directory gets a new digest, but the image stays the same."""
+    shop.owner.images.check_out(shop.bad, {"README.md": "notes"})
+    await (deploy_refused(shop) if shop.site.project else deploy_variable(shop))
+
+
 async def deploy_refused(shop):
     assert "add --again" in await shop.cluster.fail(f"{shop.line} --every 1d", 4)
 
@@ -219,8 +225,15 @@ CHANGES = {
     (Branch, JOB): OF_PROJECT,
     (Branch, COMMAND): OF_PROJECT,
     (Tag, ""): [*OF_PROJECT, dashboard_form],
-    (Directory, ""): [deploy_variable, deploy_host, edit_application, set_env, deploy_build_argument],
-    (Directory, JOB): [deploy_refused, set_env, deploy_refused],
+    (Directory, ""): [
+        deploy_variable,
+        deploy_host,
+        edit_application,
+        set_env,
+        deploy_build_argument,
+        deploy_other_file,
+    ],
+    (Directory, JOB): [deploy_refused, set_env, deploy_refused, deploy_other_file],
 }
 WAYS_BACK = [rollback, with_data, rewind, rollout_undo, revert, dashboard, watch, failure]
 QUICK = [(Branch, "", with_data), (Branch, JOB, rollback), (Tag, "", rollout_undo)]
