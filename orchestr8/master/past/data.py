@@ -116,12 +116,12 @@ class DataPlan:
         fate = "starts empty" if data.reason == TEMPORARY else "is left as it is"
         self.kept.append(f"The {data.name} {fate} ({data.why}).")
 
-    def agreeing_time(self, at: dt.datetime) -> dt.datetime | None:
-        """If the claims return to different times, return the last second before ``at`` that gives them the same."""
+    def agreeing_time(self, at: dt.datetime, earliest: dt.datetime) -> dt.datetime | None:
+        """If the claims return to different times, return the last second in this range that gives them the same."""
         if _agree(self.items):
             return None
         seconds = {_next_second(time) for each in self._versions for time in each.times()}
-        for candidate in sorted((each for each in seconds if each <= at), reverse=True)[:_CANDIDATES_MAX]:
+        for candidate in sorted((each for each in seconds if earliest < each <= at), reverse=True)[:_CANDIDATES_MAX]:
             with suppress(Conflict):  # the archive has a gap there
                 chosen = [each.choose(DataMoment(candidate)) for each in self._versions]
                 if all(each and each.at <= candidate for each in chosen) and _agree(filter(None, chosen)):

@@ -82,7 +82,8 @@ async def plan_history(
             if key.kind == CLAIM and not plan.sharing.is_left_alone(Ref(CLAIM, key.name))
         )
         plan.later_claims = sorted(set(used) - claims.keys())
-    plan.claims = sorted({*claims, *plan.later_claims})
+    kept = () if moment.data else (key.name for key in members if key.kind == CLAIM and now.find(key))
+    plan.claims = sorted({*claims, *plan.later_claims, *kept})  # the undo needs a snapshot of each
     versions = {**known, **await read_versions(api.deps, api.namespace, sorted(claims.keys() - known.keys()))}
     await _add_history_data(
         api, plan, versions, find_unprotected(api, {*plan.wanted, *later} if moment.data else (), (then, now))

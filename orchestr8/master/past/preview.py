@@ -8,7 +8,7 @@ import msgspec
 
 from orchestr8.api.operation import CLAIM, RewindParameters
 from orchestr8.api.workloads.revision_list import Document
-from orchestr8.applications.boundary import Ref
+from orchestr8.applications.boundary import WORKLOAD_KINDS, Ref
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.rollback import restored_template
 from orchestr8.manifests import yaml_values
@@ -22,6 +22,7 @@ from orchestr8.master.storage.recovery.versions import snapshot_volume
 from orchestr8.master.storage.restore_points.claims import call_nodes
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, ChangeSummary, SnapshotReference
 from orchestr8.store.command import Key
+from orchestr8.util.clock import LONG_AGO
 
 _CHANGES_SECONDS = 10.0
 
@@ -108,7 +109,7 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
             )
             for e in plan.data.items
         ],
-        agrees_at=plan.data.agreeing_time(moment.at) if moment.at and moment.data and not moment.data.is_undo else None,
+        agrees_at=_agreeing_time(plan),
         shared=[
             SharedPreview(name=name, users=[*map(str, part.users)], is_included=name in plan.sharing.included)
             for name, part in sorted(plan.shared.items())
@@ -120,6 +121,15 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
         refusal=plan.refusal,
         warnings=list(api.warnings),
     )
+
+
+def _agreeing_time(plan: RewindPlan) -> dt.datetime | None:
+    """Offer no time at which a part of the site did not exist yet, as during the first release."""
+    if (at := plan.moment.at) is None or plan.moment.data is None or plan.moment.data.is_undo:
+        return None
+    parts = (each for key, each in plan.wanted.items() if each and key.kind in (*WORKLOAD_KINDS, "Service", "Ingress"))
+    created = (dt.datetime.fromisoformat(each["metadata"]["creationTimestamp"]) for each in parts)
+    return plan.data.agreeing_time(at, max(created, default=LONG_AGO))
 
 
 def _database_in(api: RequesterApi, plan: RewindPlan, claim: str) -> str:

@@ -198,6 +198,18 @@ async def test_deleted_application_has_a_timeline_and_returns_with_its_deleted_c
         assert (served(cluster), cluster.storage.read(FILES)) == (["v2"], ["v1", "v2", "v2"])
 
 
+async def test_revert_of_a_deleted_application_can_be_undone_and_redone(shop, autojump_clock):
+    async with shop() as cluster:
+        await settled_time(cluster)
+        await cluster.run("delete app/shop")
+        undo = undo_command(await cluster.run("revert app/shop --yes"))
+        redo = undo_command(await cluster.run(undo))
+        assert (cluster.pods("shop-"), cluster.storage.read(FILES)) == ([], ["v1"])
+        await cluster.run(redo)
+        assert (served(cluster), cluster.storage.read(FILES)) == (["v1"], ["v1", "v1", "v1"])
+        assert "must be KIND/NAME" in await cluster.fail("rollback app/shop --with-data --include db", 2)
+
+
 @pytest.mark.parametrize("command", ["revert app/shop", "rollback app/shop --at {at}"])
 async def test_claim_that_was_deleted_while_in_use_returns_with_its_application(shop, command, autojump_clock):
     async with shop() as cluster:

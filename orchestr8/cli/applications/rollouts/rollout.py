@@ -320,7 +320,8 @@ def _find_by_name(cluster: Cluster, name: str) -> ResourceRef:
         return matches[0]
     if matches:
         raise BadRequest(f"several workloads are named {name}: specify {' or '.join(item.text for item in matches)}")
-    raise NotFound(f"no Deployment, StatefulSet or DaemonSet named {name} in namespace {cluster.namespace}")
+    missing = f"no Deployment, StatefulSet or DaemonSet named {name} in namespace {cluster.namespace}"
+    raise NotFound(f"{missing}. For a Compose project or a deleted application, use app/{name}")
 
 
 def _patch(

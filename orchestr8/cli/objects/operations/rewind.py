@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 import sys
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -20,9 +21,17 @@ from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import Conflict
 from orchestr8.util.terminal_text import sanitized
 
+
+def _check_parts(_context: click.Context, _option: click.Parameter, parts: tuple[str, ...]) -> tuple[str, ...]:
+    if invalid := [each for each in parts if not re.fullmatch(r"[a-z]+/[-a-z0-9.]+", each)]:
+        raise click.BadParameter(f"{invalid[0]!r} must be KIND/NAME, such as database/db or pvc/data")
+    return parts
+
+
 include_option = click.option(
     "--include",
     multiple=True,
+    callback=_check_parts,
     metavar="KIND/NAME",
     help="Also take back a part that others use, such as database/db. Can be repeated.",
 )
