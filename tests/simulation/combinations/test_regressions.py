@@ -18,6 +18,7 @@ SCENARIOS = [
     "seed=41 copy=2; 0s upgrade-database; 8w reapply-database",  # an edit during an upgrade prolongs the hold
     "seed=34 copy=2; 0s restore db; 4w cordon w1 20",  # a restore stops a pod on a cordoned node
     "seed=25 copy=2; 0s cordon w1 20; 1s edit db",  # an edit stops a pod on a cordoned node
+    "seed=800419 setup=669911 copy=2 shop=job; 0s cordon w2 90; 15s edit shop app",  # the same for a project
     "seed=25 copy=2; 0s edit db; 1s cordon w1 20",  # a cordon keeps an edited pod from returning
     "seed=44 copy=2; 0s deploy shop 500; 0s edit shop",  # a deploy during a restart holds no requests
     "seed=36 copy=2; 0s deploy wiki breaks+500",  # an undone release does not say that the site is down

@@ -1,7 +1,7 @@
 """Keep an edit and a cordon or taint from stopping an application or database whose volume ties it to one node.
 
 Operations ask the scheduler before they stop a pod (whatif/restarts.py), but a direct edit is not an operation. Only
-the Deployments of `deploy` and `database create` are guarded, so other manifests behave as in Kubernetes.
+applications and databases are guarded, so other manifests behave as in Kubernetes.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import UNSCHEDULABLE_TAINT
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.errors import Conflict
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
@@ -65,7 +66,7 @@ def checked_objects(view: View, old: object, new: object) -> list[Node] | list[D
 
 
 def _is_guarded(deployment: Deployment) -> bool:
-    is_own = not deployment.metadata.labels.keys().isdisjoint((APPLICATION_LABEL, DATABASE_LABEL))
+    is_own = not deployment.metadata.labels.keys().isdisjoint((APPLICATION_LABEL, PROJECT_LABEL, DATABASE_LABEL))
     return is_own and deployment.spec.strategy is not None and deployment.spec.strategy.type == "Recreate"
 
 
