@@ -75,17 +75,22 @@ def action(
 
 @contextlib.contextmanager
 def _releasing(owner: Owner, app: str, change: str) -> Iterator[Version]:
-    """A version that cannot serve is an injected fault for its own site, from its first start until it is undone."""
     words = change.split("+")
     flaw, migration = (next((w for w in words if w in kinds), "") for kinds in (CHANGES[3:], CHANGES[1:3]))
     version = owner.images.new_version(app, flaw, migration)
     owner.has_risked_schema |= version.drops_columns
+    with excusing_flaw(owner, version):
+        yield version
+
+
+def excusing_flaw(owner: Owner, version: Version) -> contextlib.AbstractContextManager[None]:
+    """A version that cannot serve is an injected fault for its own site, from its first start until it is undone."""
 
     def is_caused_by_flaw(site: Site, outcome: str) -> bool:
-        return bool(flaw) and version.has_started and site is owner.site(app) and outcome in (NO_POD, BUG)
+        is_own = site is owner.site(version.app)
+        return bool(version.flaw) and version.has_started and is_own and outcome in (NO_POD, BUG)
 
-    with owner.excusing(is_caused_by_flaw):
-        yield version
+    return owner.excusing(is_caused_by_flaw)
 
 
 def is_released(owner: Owner, version: Version) -> bool:
@@ -503,6 +508,7 @@ async def cut_power(owner: Owner, node: str, seconds: str) -> None:
         return
     owner.has_crashed = True
     with owner.excusing():
+        owner.lost_power_at = trio.current_time()
         await worker.lose_power()
         await trio.sleep(int(seconds))
         await worker.start()

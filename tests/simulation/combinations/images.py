@@ -101,6 +101,9 @@ class Images:
             (directory / name).write_text(text)
         return directory.name
 
+    def head_of(self, url: str) -> Version:
+        return self._branches[url]
+
     def commit(self, version: Version, files: dict[str, str], branch: str = "") -> str:
         """Push the version to the default branch or to another one, and return the repository's URL."""
         self.check_out(version, files)

@@ -56,6 +56,7 @@ class Owner:
         self.database_manifest = ""  # as the owner has last saved it
         self.has_risked_schema = False  # the owner has dropped a column, or restored the database
         self.has_crashed = self.has_cancelled = False
+        self.lost_power_at = -math.inf
         self.succeeded_at: dict[str, float] = {}  # the latest success of each type of operation
         self.writes = 0  # by operations
         self._client = Client(cluster, self.proxies, self._judge_request)
@@ -106,7 +107,8 @@ class Owner:
         self._on_success.append(judge)
         result = await self.attempt(line)
         self._on_success.remove(judge)
-        if not result.exit_code and not (any(verdicts) or claim()):
+        is_unnoticed = trio.current_time() - self.lost_power_at < 0.1  # no master can know of that yet
+        if not result.exit_code and not (any(verdicts) or claim() or is_unnoticed):
             verb = re.match(r"(volume |database |rollout )?\w+", line)[0]
             self.report(f"untrue success: {verb}", f"`{line}` printed: {' '.join(result.output.split())[-300:]}")
         return result
