@@ -58,7 +58,8 @@ async def test_service_waits_for_its_directory_and_follows_its_restore(tmp_path,
         await cluster.run(f"volume backup {CLAIM}")
 
         await cluster.run(f"cordon {first}")
-        await cluster.run("rollout restart deploy/db")
+        assert "its volume is on a cordoned node" in await cluster.fail("rollout restart deploy/db", 4)
+        await cluster.run(f"delete pod {cluster.pods('db')[0].metadata.name}")
         await trio.sleep(60)
         assert [each.spec.node_name for each in cluster.pods("db")] == [None]
         await cluster.run(f"volume restore {CLAIM} --from latest --to {other} --yes")
