@@ -1,4 +1,4 @@
-"""Tell each application of a copy its own host name and URL, which production's variables may not mention. Pure."""
+"""Give each application of a copy its own host name and URL, which production's variables may not mention. Pure."""
 
 from __future__ import annotations
 

@@ -71,13 +71,10 @@ async def keep_running_image(session: ReleaseSession, planner: Planner, plan: Re
         if images == history.images:  # as in an edit, whose release command may be that of the bad version
             session.keeps_version |= bool(history.rolled_back and request.application.edit)
             continue
-        name, has_bad_files = (
-            with_short_digest(images[0]),
-            history.has_rolled_back_files(source_files(session, planned.key[1])),
-        )
-        is_rolled_back = history.has_rolled_back(images) or (
-            not has_bad_files and history.has_rolled_back_build(images)
-        )
+        name = with_short_digest(images[0])
+        has_bad_files = history.has_rolled_back_files(source_files(session, planned.key[1]))
+        is_same_build = not has_bad_files and history.has_rolled_back_build(images)
+        is_rolled_back = history.has_rolled_back(images) or is_same_build
         if not planner.can_keep_image:
             if is_rolled_back or has_bad_files:
                 raise _refusal(request, planned.title, name)

@@ -69,7 +69,7 @@ async def _choose_moment(owner: Owner, site: Site) -> _Moment | None:
 
 def _confirm(owner: Owner, site: Site, sharing: str) -> tuple[str, tuple[str, ...]]:
     """Return the options that confirm a rewind, and the stores that it must then take back."""
-    if site.app == BLOG:  # nobody else uses its database
+    if site.app == BLOG:  # no other application uses its database
         return "--yes", site.stores
     if sharing == "alone":
         return "--yes", (site.app,)

@@ -1,4 +1,4 @@
-"""What every way back promises: it fetches before it stops, obeys a cancellation, and stays within its application."""
+"""What every way back promises: it fetches before it stops, can be cancelled, and stays within its application."""
 
 from __future__ import annotations
 

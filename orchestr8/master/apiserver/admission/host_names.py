@@ -45,7 +45,7 @@ def with_host_approvals(old: Any, new: Any, identity: Identity, view: View) -> A
     if not names_hosts(new):
         return new
     if ACTING_UNDO in identity.extra:
-        return new  # it restores the approvals from just before its operation, whoever has given them
+        return new  # it restores the approvals from just before its operation, from any user
     permitted = partial(_permitted, identity, view, new.metadata.namespace)
     return approvals.with_approvals(view, old, new, permitted, is_revert=ACTING_REVERT in identity.extra)
 

@@ -94,5 +94,5 @@ class Planner(abc.ABC):
         return host_warnings(plan.hosts, plan.live.get(("Ingress", self.inputs.ingress)), plan.site)
 
     async def _check_claims(self, new: list[PersistentVolumeClaim], used: list[str]) -> dict[str, EarlierData]:
-        choice = "refuse" if self.request.images else self.request.deleted_data  # nobody answers for an update
+        choice = "refuse" if self.request.images else self.request.deleted_data  # an update cannot ask a user
         return await check_claims(self.api, new, used, choice, self.inputs.versioned_databases)

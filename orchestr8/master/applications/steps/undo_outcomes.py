@@ -1,4 +1,4 @@
-"""The undo steps that find out which version runs, and tell the user."""
+"""The undo steps that find out which version runs, and report it."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ RECONNECT_SECONDS, RETRY_SECONDS = 3.0, 0.25  # for a node whose master has just
 def claims_of_point(view: View, namespace: str, scope: Scope) -> list[str]:
     """Return the names of the existing claims that a restore point of the scope covers.
 
-    They are its members' claims, and its own claims that nobody mounts. A plain workload may reach its database by a
+    They are its members' claims, and its own claims that no pod mounts. A plain workload may reach its database by a
     host name alone, so its point also covers the other plain workloads, and every claim that no application needs.
     """
     boundaries = boundaries_in(view, namespace)

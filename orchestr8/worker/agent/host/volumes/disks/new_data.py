@@ -1,4 +1,4 @@
-"""Measures a volume's new files, which tell a pod that fills it from one that overwrites its data. Blocking."""
+"""Measures a volume's new files, to distinguish a pod that fills it from one that overwrites its data. Blocking."""
 
 from __future__ import annotations
 

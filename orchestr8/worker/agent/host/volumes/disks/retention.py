@@ -37,7 +37,7 @@ def choose_excess(snapshots: Sequence[SnapshotInfo]) -> list[SnapshotInfo]:
 def last_way_back(snapshots: Sequence[SnapshotInfo], now: dt.datetime) -> set[str]:
     """Return the IDs of the snapshots for every moment of the last day, and of each scope's newest release.
 
-    Nobody knows which of them has a deleted file, so newer ones cannot replace older ones.
+    Any of them may have a deleted file, so newer ones cannot replace older ones.
     """
     earlier = [each for each in snapshots if each.is_periodic and now - each.created_at > _RECENT]
     releases = _by_scope([each for each in snapshots if RESTORES not in each.note])
