@@ -27,6 +27,8 @@ _DESCRIPTIONS = {
     "spec.port": "The HTTP port. A built image may declare it with EXPOSE.",
     "spec.healthPath": "A path that responds successfully once a pod is ready.",
     "spec.replicas": "The number of pods. The default is 1, unless an autoscaler sets it.",
+    "spec.memory": "The most memory that each pod, worker and cron job may use, such as 512Mi.",
+    "spec.cpu": 'The most cores that each pod, worker and cron job may use, as a string such as "2" or 500m.',
     "spec.env": "Variables. Every viewer can read them, so keep secrets in envFrom.",
     "spec.envFrom": "Secrets whose keys become variables.",
     "spec.volumes": "Persistent volumes, including one for each VOLUME of the image. Removing one keeps its claim.",

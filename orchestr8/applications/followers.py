@@ -1,4 +1,4 @@
-"""Derive pods, cron jobs and workers from a Deployment, and keep them on its image and variables. Pure.
+"""Derive pods, cron jobs and workers from a Deployment, and keep them on its image, variables and limits. Pure.
 
 A follower is a CronJob or Deployment with the label ``FOLLOWS``. Its pod template records which variables it has
 inherited, so that those that the user has added, changed or removed there are kept.
@@ -21,6 +21,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
 from orchestr8.applications.image_volumes import mounts_by_path, persistent_mounts
 from orchestr8.applications.images import IMAGE_ID
 from orchestr8.applications.objects import Document, annotations_of, main_container, set_annotation
+from orchestr8.applications.resource_limits import limits_of, set_limit, shared_limits
 from orchestr8.applications.variables import VARIABLES_DIGEST
 
 FOLLOWS = "orchestr8.io/follows"  # label: the name of a Deployment in the same namespace
@@ -36,7 +37,7 @@ _CONTAINER_FIELDS = ("resources", "securityContext", "workingDir")
 _COPIED_VOLUMES = ("configMap", "downwardAPI", "emptyDir", "image", "projected", "secret")
 
 
-class _Inherited(msgspec.Struct):
+class _Inherited(msgspec.Struct, omit_defaults=True):
     """The digest of all that a follower has inherited, and of each entry of the lists, by its key.
 
     Version 0.3 did not record the ``read_only`` paths, and does not count them in ``version``.
@@ -45,6 +46,7 @@ class _Inherited(msgspec.Struct):
     version: str = ""
     entries: dict[str, str] = {}
     read_only: list[str] | None = None
+    limits: dict[str, str] = {}
 
 
 def derived_template(deployment: Document, name: str) -> Document:
@@ -99,12 +101,16 @@ def _inherit(template: Document, deployment: Document) -> None:
     records = {name: annotations_of(source).get(name, "") for name in (IMAGE_ID, VARIABLES_DIGEST)}
     lists = {"env": (container, main), "envFrom": (container, main), "imagePullSecrets": (pod, source["spec"])}
     offered = {field: _by_key(field, owner) for field, (_, owner) in lists.items()}
-    earlier, version = _record_of(template), _digest([image, architecture, records, offered])
+    limits = shared_limits(deployment)
+    earlier, version = _record_of(template), _digest([image, architecture, records, offered, *limits.items()])
     paths = _data_paths(source["spec"], main)
     if (earlier.version, earlier.read_only or []) == (version, paths):
         return
     _make_read_only(template, paths)
     container.update(image)
+    for resource in sorted({*limits, *earlier.limits}):
+        if limits_of(container).get(resource) == earlier.limits.get(resource):
+            set_limit(container, resource, limits.get(resource, ""))
     if architecture:
         pod["nodeSelector"] = pod.get("nodeSelector", {}) | {ARCHITECTURE_LABEL: architecture}
     for field, (owner, _) in lists.items():
@@ -115,7 +121,7 @@ def _inherit(template: Document, deployment: Document) -> None:
         if merged := wanted | own:
             owner[field] = copy.deepcopy(list(merged.values()))
     entries = {key: _digest(each) for by_key in offered.values() for key, each in by_key.items()}
-    record = msgspec.json.encode(_Inherited(version, entries, paths)).decode()
+    record = msgspec.json.encode(_Inherited(version, entries, paths, limits)).decode()
     for name, value in (records | {_INHERITED: record}).items():
         set_annotation(template, name, value)
 

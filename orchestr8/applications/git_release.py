@@ -137,6 +137,8 @@ def check_project_options(app: DeployOptions, build: GitBuild) -> None:
         "--volume": app.volume,
         "--ephemeral-path": app.ephemeral_paths,
         "--replicas": app.replicas is not None,
+        "--memory": app.memory,
+        "--cpu": app.cpu,
         "--health-path": app.health_path,
     }
     for flag in filter(options.get, options):

@@ -131,6 +131,8 @@ class DeployOptions(
     volume: ApplicationVolume | None = None
     ephemeral_paths: tuple[str, ...] | None = None
     replicas: int | None = None
+    memory: str | None = None  # the limit of each pod; None keeps the earlier one and "" removes it, as for the CPU
+    cpu: str | None = None
     health_path: str = ""
     rehearse: bool | None = None  # None keeps the earlier choice, as it does for the paths
     rehearse_paths: tuple[str, ...] | None = None
@@ -164,6 +166,8 @@ def check_application(app: DeployOptions) -> None:
         ("image", app.image, syntax.word(app.image) and "must be an image name without spaces, such as nginx:1.27"),
         ("port", app.port, "" if app.port is None else syntax.port(app.port)),
         *_host_checks(app),
+        ("memory", app.memory, _limit_problem(app.memory, "6Mi", "1Pi", "512Mi or 2Gi")),
+        ("cpu", app.cpu, _limit_problem(app.cpu, "0.01", "1000", "0.5 or 2")),
         *((f"env[{name}]", name, _variable_problem(name, value)) for name, value in app.env.items()),
         *(
             (f"{field}[{name}]", name, syntax.data_key(name) or _variable_problem(name, value))
@@ -208,6 +212,12 @@ def check_application(app: DeployOptions) -> None:
         errors.required("port", "the port on which the application listens")
     if errors.causes:
         raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
+
+
+def _limit_problem(amount: str | None, least: str, most: str, example: str) -> str:
+    parse = quantity.parse
+    is_valid = not amount or (quantity.is_valid(amount) and parse(least) <= parse(amount) <= parse(most))
+    return "" if is_valid else f"must be between {least} and {most}, such as {example}"
 
 
 def _call_problem(call: str) -> str:

@@ -91,6 +91,7 @@ class ReleaseRequest(
         uses = {
             Feature.RELEASE_AGAIN: self.again,
             Feature.EPHEMERAL_PATHS: self.application.ephemeral_paths is not None,
+            Feature.RESOURCE_LIMITS: (self.application.memory, self.application.cpu) != (None, None),
             Feature.CALLS: self.application.calls is not None,
         }
         return [feature for feature, is_used in uses.items() if is_used]

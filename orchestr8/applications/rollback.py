@@ -31,6 +31,7 @@ from orchestr8.applications.objects import (
 )
 from orchestr8.applications.origin import DEPLOYED_FROM
 from orchestr8.applications.release_request import RELEASE_COMMAND
+from orchestr8.applications.resource_limits import limits_of, shared_limits
 from orchestr8.applications.update import writable_volumes
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
@@ -157,6 +158,7 @@ def _lost_options(restored: Document, before: Document) -> Iterator[str]:
     moved = persistent_mounts(before["spec"]["template"]["spec"], old).items()
     yield from (f"--volume {each['name']}:{path}" for path, each in moved if path not in mounts_by_path(new))
     yield from (f"--port {each['containerPort']}" for each in lost("ports") if each.get("name") == PORT_NAME)
+    yield from (f"--{name} {each}" for name, each in shared_limits(before).items() if limits_of(new).get(name) != each)
     if (path := health_path_of(old)) and path != health_path_of(new):
         yield f"--health-path {path}"
 

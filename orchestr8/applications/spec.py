@@ -39,6 +39,7 @@ from orchestr8.applications.objects import (
     volume_name,
 )
 from orchestr8.applications.release_request import ReleaseRequest, release_command_of
+from orchestr8.applications.resource_limits import limits_of
 from orchestr8.applications.rollback import health_path_of
 from orchestr8.applications.update import IMAGE_PORT
 from orchestr8.applications.variables import OWN_SECRET
@@ -64,6 +65,8 @@ def container_spec(
         port=None if annotations_of(deployment).get(IMAGE_PORT) == str(port) else port,
         health_path=health_path_of(container),
         replicas=_unless_one(deployment["spec"].get("replicas")),
+        memory=limits_of(container).get("memory", ""),
+        cpu=limits_of(container).get("cpu", ""),
         env={each["name"]: unescape_dollars(each.get("value", "")) for each in env if "valueFrom" not in each},
         env_from=tuple(each for each in secrets if each and each != own),
         volumes=tuple(
@@ -148,6 +151,8 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         spec,
         health_path=app.health_path or spec.health_path,
         replicas=spec.replicas if app.replicas is None else app.replicas,
+        memory=spec.memory if app.memory is None else app.memory,
+        cpu=spec.cpu if app.cpu is None else app.cpu,
         env={name: value for name, value in spec.env.items() if name not in unset} | app.env,
         env_from=tuple(dict.fromkeys((*spec.env_from, *app.env_secrets))),
         databases={name: value for name, value in spec.databases.items() if name not in unset} | app.databases,
@@ -184,6 +189,8 @@ def normalized(spec: ApplicationSpec, live: ApplicationSpec) -> ApplicationSpec:
         redirects=tuple(sorted(map(normalize_host, spec.redirects))),
         port=spec.port or (live.port if live.source.compose else None),
         replicas=_unless_one(spec.replicas),
+        memory=_canonical(spec.memory),
+        cpu=_canonical(spec.cpu),
         volumes=tuple(sorted((_normalized_volume(each, live) for each in spec.volumes), key=repr)),
         ephemeral_paths=tuple(sorted({*map(posixpath.normpath, spec.ephemeral_paths)})),
         workers=tuple(sorted((replace(each, replicas=_unless_one(each.replicas)) for each in spec.workers), key=repr)),
@@ -215,6 +222,10 @@ def _plain_source(source: ApplicationSource) -> ApplicationSource:
         compose = replace(compose, project="", **dict(zip(("files", "profiles", "env_files"), lists, strict=True)))
         compose = None if compose == ComposeOptions() else compose
     return replace(source, git=git, compose=compose, build=None if source.build == BuildOptions() else source.build)
+
+
+def _canonical(amount: str) -> str:
+    return quantity.canonical(amount) if quantity.is_valid(amount) else amount
 
 
 def _unless_one(replicas: int | None) -> int | None:

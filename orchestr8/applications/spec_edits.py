@@ -72,6 +72,8 @@ def edit_request(
         databases={variable: each for variable, each in new.databases.items() if old.databases.get(variable) != each},
         ephemeral_paths=new.ephemeral_paths if "ephemeral_paths" in changed else None,
         replicas=(1 if new.replicas is None else new.replicas) if "replicas" in changed else None,
+        memory=new.memory if "memory" in changed else None,
+        cpu=new.cpu if "cpu" in changed else None,
         health_path=new.health_path if "health_path" in changed else "",
         rehearse=new.rehearse if "rehearse" in changed else None,
         rehearse_paths=new.rehearse_paths if "rehearse_paths" in changed else None,

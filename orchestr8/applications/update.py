@@ -32,6 +32,7 @@ from orchestr8.applications.objects import (
     set_annotation,
     volume_name,
 )
+from orchestr8.applications.resource_limits import update_limits
 from orchestr8.errors import Conflict
 
 __all__ = [
@@ -79,6 +80,7 @@ def desired_objects(
     objects = [_updated(app, new, live.get(new["kind"]), change) for new in application_objects(app)]
     desired = next(each for each in objects if each["kind"] == "Deployment")
     set_annotation(desired, IMAGE_PORT, str(image_port or ""))
+    update_limits(desired, {"memory": app.memory, "cpu": app.cpu})
     origin.record_origin(desired, app.origin)
     variables.update_variables(app, desired, deployment, facts)
     if app.host:

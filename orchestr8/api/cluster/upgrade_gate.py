@@ -29,6 +29,7 @@ class Feature(Enum):
     EPHEMERAL_PATHS = "0.4.0", "release with --ephemeral-path"
     RELEASE_AGAIN = "0.4.0", "release with --again"
     CALLS = "0.4.0", "release with --calls"
+    RESOURCE_LIMITS = "0.4.0", "release with --memory or --cpu"
     REWIND = "0.4.0", "roll back or rewind (`rollout undo deploy/NAME` works meanwhile)"
     EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"

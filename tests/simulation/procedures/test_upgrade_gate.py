@@ -31,7 +31,7 @@ async def test_a_directory_needs_upgraded_nodes(tmp_path, autojump_clock):
         assert [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)] == ["shop-srv-db-dir"]
 
 
-@pytest.mark.parametrize("option", ["--again", "--ephemeral-path /cache", "--calls ''"])
+@pytest.mark.parametrize("option", ["--again", "--ephemeral-path /cache", "--calls ''", "--memory 1Gi"])
 async def test_new_options_need_upgraded_masters(tmp_path, autojump_clock, monkeypatch, option):
     async with simulated_cluster(tmp_path) as cluster:
         command = f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 -n default"

@@ -104,6 +104,8 @@ Examples:
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )
+@click.option("--memory", metavar="SIZE", help="Restart a pod that needs more than this, such as 512Mi; '' removes it.")
+@click.option("--cpu", metavar="CORES", help="Slow down a pod that uses more than this, such as 0.5; '' removes it.")
 @click.option(
     "--health-path",
     metavar="URLPATH",
@@ -194,6 +196,8 @@ def deploy(
     deleted_data: str | None,
     ephemeral_path: tuple[str, ...],
     replicas: int | None,
+    memory: str | None,
+    cpu: str | None,
     health_path: str | None,
     release_command: str | None,
     rehearse: bool | None,
@@ -251,6 +255,8 @@ def deploy(
                 volume=parse_volume(volume),
                 ephemeral_paths=parse_list(ephemeral_path),
                 replicas=replicas,
+                memory=memory,
+                cpu=cpu,
                 health_path=health_path or "",
                 rehearse=True if rehearse is None and any(rehearse_path) else rehearse,
                 rehearse_paths=parse_list(rehearse_path),

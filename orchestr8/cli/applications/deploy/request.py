@@ -112,6 +112,8 @@ def check_project(request: DeployRequest) -> None:
             "--storage-class": request.storage_class,
             "--ephemeral-path": app.ephemeral_paths is not None,
             "--replicas": app.replicas,
+            "--memory": app.memory is not None,
+            "--cpu": app.cpu is not None,
             "--health-path": app.health_path,
             "--release-command": request.release.release_command,
             "--build-arg": build.args,

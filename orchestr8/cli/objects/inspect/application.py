@@ -30,6 +30,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Calls": spec.calls,
         "Workloads": (f"{each}  {commands.get(each, '')}".strip() for each in status.workloads),
         "Variables": [", ".join([*spec.env, *spec.databases]), *(f"from secret/{each}" for each in spec.env_from)],
+        "Limits": [", ".join(filter(None, (spec.memory and f"{spec.memory} memory", spec.cpu and f"{spec.cpu} CPU")))],
         "Volumes": (f"{each.path} {each.size}".strip() for each in spec.volumes),
         "Ephemeral": spec.ephemeral_paths,
         "Databases": status.databases,
