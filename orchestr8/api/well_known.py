@@ -76,6 +76,7 @@ FILL_FROM_IMAGE = "orchestr8.io/fill-from-image"  # on a pod: comma-separated vo
 ALL_PORTS = "orchestr8.io/all-ports"  # on a Service: if "true", its cluster IP forwards every port and protocol
 RESOLVES_TO = "orchestr8.io/resolves-to"  # on a headless Service: the Service whose cluster IP its names resolve to
 DOCKER_OPTIONS = "orchestr8.io/docker-options"  # on a pod; see pods/docker_options.py
+NODE_DEBUGGER_PREFIX = "node-debugger-"  # of the pod that `debug node/NAME` creates, as with kubectl
 INSPECT_IMAGES = "orchestr8.io/inspect-images"  # on a pod; see images/inspection.py
 RESTART_POLICY = "orchestr8.io/restart-policy"  # on the pod template of a Deployment or ReplicaSet: OnFailure
 

@@ -9,9 +9,16 @@ from __future__ import annotations
 import copy
 from typing import Any
 
+from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.api.storage.volume import LOCAL_PROVISIONERS
-from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
+from orchestr8.api.well_known import (
+    BOOTSTRAP_TOKEN_SECRET,
+    BUNDLE_PART,
+    INSPECT_IMAGES,
+    NODE_DEBUGGER_PREFIX,
+    SERVICE_ACCOUNT_TOKEN_SECRET,
+)
 from orchestr8.manifests.user_fields import Document, authored_part
 
 # These kinds describe hosts or runtime state, so users do not keep them in manifests.
@@ -144,6 +151,19 @@ def has_run(document: Document) -> bool:
         conditions = (document.get("status") or {}).get("conditions") or ()
         return any(each["type"] in ("Complete", "Failed") and each["status"] == "True" for each in conditions)
     return kind == "Pod" and document_has_finished(document)
+
+
+def is_temporary(document: Document) -> bool:
+    """Return whether the object only serves a running command or operation, or names data on this cluster's nodes."""
+    kind, metadata, spec = built_in_kind(document), document["metadata"], document.get("spec") or {}
+    owners = {owner["kind"] for owner in metadata.get("ownerReferences") or ()}
+    if kind == "Pod":
+        is_helper = INSPECT_IMAGES in metadata.get("annotations", {}) or spec["containers"][0]["image"] == PAUSE_IMAGE
+        return bool(owners) or is_helper or metadata["name"].startswith(NODE_DEBUGGER_PREFIX)
+    if kind == "VolumeSnapshotContent":
+        return "volumeHandle" in spec.get("source", {})  # created for a VolumeSnapshot, as a volume is for a claim
+    is_scratch_claim = kind == "PersistentVolumeClaim" and bool(owners & {kind, "Pod"})
+    return "Operation" in owners or is_scratch_claim or (kind == "Secret" and document.get("type") == BUNDLE_PART)
 
 
 def as_manifest(document: Document) -> Document:

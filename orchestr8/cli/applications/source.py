@@ -8,7 +8,6 @@ import click
 
 from orchestr8.cli.applications.deploy.branch import print_newest_release
 from orchestr8.cli.applications.source_requests import (
-    SOURCES_PATH,
     Source,
     default_source_name,
     source_path,
@@ -20,7 +19,7 @@ from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster, duration_seconds
+from orchestr8.cli.transport.cluster import SOURCES_PATH, Cluster, duration_seconds
 from orchestr8.util.terminal_text import sanitized
 
 _timeout = click.option(

@@ -8,10 +8,9 @@ from urllib.parse import quote
 
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
-from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.cli.transport.cluster import SOURCES_PATH, Cluster
 
 Source = dict[str, Any]
-SOURCES_PATH = "/orchestr8/v1/sources"
 _POLL_SECONDS = 0.3
 
 

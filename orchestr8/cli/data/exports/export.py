@@ -16,6 +16,7 @@ import click
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.cli.data.exports.application_export import application_objects
+from orchestr8.cli.data.exports.own_credentials import without_own_credentials
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, read_application
 from orchestr8.cli.options.arguments import defaults_to_all_namespaces
 from orchestr8.cli.options.cluster import with_cluster
@@ -51,7 +52,10 @@ Load the file with `orchestr8 import`, or with `kubectl apply -f` if you used --
 @click.argument("app_file", required=False, metavar="[FILE]")
 @click.option("--no-secrets", is_flag=True, help="Omit Secrets.")
 @click.option(
-    "--for-kubernetes", is_flag=True, help="Omit the cluster settings and the names of orchestr8's built-in classes."
+    "--for-kubernetes",
+    is_flag=True,
+    help="Omit the cluster settings, the names of orchestr8's built-in classes, and the cluster's own credentials, "
+    "such as git logins and alert channels.",
 )
 @with_cluster
 def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, for_kubernetes: bool) -> None:
@@ -61,7 +65,7 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
     controllers, volume data and loaded images are not exported. Secrets are exported unencrypted.
 
     With app/NAME, export that application, its databases and the objects that they use, by default to standard output.
-    The objects of other applications are left out.
+    The objects of other applications are left out, and so are the cluster's own credentials.
     """
     app = None
     if named := re.fullmatch(r"app(?:lication)?s?/([a-z0-9-]+)", file):
@@ -84,6 +88,8 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
             printing.print_warnings(
                 ["the export does not follow the branch: run `orchestr8 deploy URL` after the import"]
             )
+    if app is not None or for_kubernetes:
+        manifests = without_own_credentials(cluster, manifests)
     manifests.sort(key=_sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")
@@ -129,7 +135,7 @@ def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
     """Return the manifest to export for an object, or None to skip it."""
     if "deletionTimestamp" in document["metadata"] or portable.is_created_by_cluster(document):
         return None
-    if portable.has_run(document):
+    if portable.has_run(document) or portable.is_temporary(document):
         return None
     kind = portable.built_in_kind(document)
     if kind == "ClusterSettings":

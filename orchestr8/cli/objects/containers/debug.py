@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from orchestr8.api.well_known import NODE_DEBUGGER_PREFIX
 from orchestr8.cli.objects.containers.exec import attach_to
 from orchestr8.cli.objects.workloads.pods import Pod, wait_started
 from orchestr8.cli.options.arguments import parse_pairs
@@ -154,7 +155,7 @@ def _add_container(
     if kind in ("node", "nodes", "no"):
         if target or copy_to:
             raise BadRequest("--target and --copy-to cannot be used with a node")
-        return _create(cluster, node_debug_pod(object_name, container, f"node-debugger-{object_name}-{suffix}"))
+        return _create(cluster, node_debug_pod(object_name, container, f"{NODE_DEBUGGER_PREFIX}{object_name}-{suffix}"))
     if kind not in ("", "pod", "pods", "po"):
         raise BadRequest("the target must be POD or node/NAME")
     if copy_to:
