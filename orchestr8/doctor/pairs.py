@@ -134,6 +134,13 @@ def set_network_command(field: str) -> str:
     return f"""orchestr8 patch clustersettings cluster --type merge -p '{{"spec":{{"network":{{{field}}}}}}}'"""
 
 
+_UNENCRYPTED = set_network_command('"encrypt":"none"')
+WIREGUARD_REMEDY = (
+    "on the node that lacks it, install wireguard-tools and run `modprobe wireguard`, which takes effect within a "
+    f"minute. Or, if you trust the network between the hosts, turn encryption off on a master: {_UNENCRYPTED}"
+)
+
+
 def listed(items: Sequence[str]) -> str:
     more = f" and {len(items) - _MAX_LISTED} more" if len(items) > _MAX_LISTED else ""
     return ", ".join(items[:_MAX_LISTED]) + more

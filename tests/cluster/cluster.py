@@ -31,6 +31,7 @@ API_PORT, RPC_PORT = 6443, 7443
 _JOIN_LINE = re.compile(r"orchestr8 (join \S+ \S+.*)")
 # Podman's service logs these in bursts, which would push the worker's own lines out of a failure report.
 _PODMAN_NOISE = re.compile("IdleTracker|Failed to json encode error|The storage 'driver' option")
+SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 
 
 class Cluster:
@@ -68,6 +69,21 @@ class Cluster:
             self.start_master(host.name)
         self.connect()
         self.wait_masters()
+        self.allow_plain_text()
+
+    def allow_plain_text(self) -> None:
+        """Turn encryption off if the kernel has no WireGuard, and then return to the default settings."""
+        if kernel_has_wireguard(self.masters[0]):
+            return
+        until("the cluster has settings", lambda: self.api.items(SETTINGS), holds=bool)
+        for encrypt in ("none", None):
+            change = {"spec": {"network": {"encrypt": encrypt}}}
+            self.api.request("PATCH", f"{SETTINGS}/cluster", change, media_type="application/merge-patch+json")
+            until(
+                "encryption is off",
+                lambda: self.api.get(f"{SETTINGS}/cluster")["status"]["network"],
+                holds=lambda network: network["mode"] == "direct",
+            )
 
     def start_first_master(self, *init_options: str, waits: bool = True) -> dict[Host, str]:
         """Initialise and start the first master. Return the join command of each other master."""
@@ -240,6 +256,13 @@ class Cluster:
 
     def _program(self, host: str) -> list[str]:
         return self.programs.get(host, [ORCHESTR8])
+
+
+def kernel_has_wireguard(host: Host) -> bool:
+    created = host.run(["ip", "link", "add", "o8wgtest", "type", "wireguard"], check=False).returncode == 0
+    if created:
+        host.run(["ip", "link", "delete", "o8wgtest"])
+    return created
 
 
 def _is_available(node: dict[str, Any]) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from tests.cluster.api import NODES, Api, until
-from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster, kernel_has_wireguard
 from tests.cluster.lab import Host, Lab
 from tests.cluster.lab.segment import run
 
@@ -55,10 +55,7 @@ def _connect(lab: Lab, router: str, prefix: str, hosts: Mapping[str, int]) -> No
 
 def wireguard_program(host: Host) -> str:
     """Return "" if the kernel has WireGuard, and otherwise the userspace program."""
-    if host.run(["ip", "link", "add", "trial", "type", "wireguard"], check=False).returncode:
-        return "wireguard-go"
-    ip(host, "link delete trial")
-    return ""
+    return "" if kernel_has_wireguard(host) else "wireguard-go"
 
 
 def start_cluster(cluster: Cluster, public_address: str) -> None:

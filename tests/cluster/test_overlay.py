@@ -1,10 +1,11 @@
 """Tests of the overlay network as an operator sees it: status, required encryption and key rotation.
 
-If the lab's kernel has no WireGuard, the last test starts the workers with wireguard-go.
+If the lab's kernel has no WireGuard, some tests start the workers with wireguard-go.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,11 +13,12 @@ import pytest
 
 from tests.cluster import containers
 from tests.cluster.api import NODES, is_live, until
-from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.cluster import ORCHESTR8, SETTINGS, Cluster, kernel_has_wireguard
+from tests.cluster.lab import Lab, registry
 from tests.cluster.manifests import pod, web_container
+from tests.cluster.sites import wireguard_program
 from tests.cluster.space import Space, space
 
-SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 PROGRAM = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=wireguard-go", ORCHESTR8]
 
 
@@ -40,7 +42,7 @@ def settings(cluster: Cluster) -> Iterator[None]:
     until(
         "all nodes report only their kernel's WireGuard support",
         lambda: [node["status"]["overlay"]["wireguard"] for node in cluster.api.items(NODES)],
-        holds=lambda has_wireguard: set(has_wireguard) == {kernel_has_wireguard(cluster)},
+        holds=lambda has_wireguard: set(has_wireguard) == {kernel_has_wireguard(cluster.workers[0])},
     )
     cluster.api.request("DELETE", f"{SETTINGS}/cluster")
 
@@ -79,15 +81,8 @@ def restart(cluster: Cluster, name: str) -> None:
     cluster.start_worker(name)
 
 
-def kernel_has_wireguard(cluster: Cluster) -> bool:
-    host = cluster.workers[0]
-    created = host.run(["ip", "link", "add", "o8wgtest", "type", "wireguard"], check=False).returncode == 0
-    host.run(["ip", "link", "delete", "o8wgtest"], check=False)
-    return created
-
-
 def test_status_and_node_conditions_report_encryption_and_mtu(cluster: Cluster) -> None:
-    encrypted = kernel_has_wireguard(cluster)
+    encrypted = kernel_has_wireguard(cluster.workers[0])
     until(
         "the nodes have reported their support",
         lambda: condition_when(cluster, "TrafficEncrypted", "True" if encrypted else "False"),
@@ -106,7 +101,7 @@ def test_status_and_node_conditions_report_encryption_and_mtu(cluster: Cluster) 
 def test_required_but_unavailable_encryption_blocks_pods_and_routes(
     cluster: Cluster, here: Space, settings: None
 ) -> None:
-    if kernel_has_wireguard(cluster):
+    if kernel_has_wireguard(cluster.workers[0]):
         for host in cluster.workers:
             cluster.programs[host.name] = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=/nowhere", ORCHESTR8]
             restart(cluster, host.name)
@@ -115,7 +110,7 @@ def test_required_but_unavailable_encryption_blocks_pods_and_routes(
     put(cluster, {"encrypt": "required"})
     for condition in condition_when(cluster, "NetworkUnavailable", "True"):
         assert condition["reason"] == "EncryptionImpossible"
-        assert "spec.network.encrypt: none" in condition["message"]
+        assert '"encrypt":"none"' in condition["message"]
     until(
         "all nodes are tainted",
         lambda: [node["spec"].get("taints", []) for node in cluster.api.items(NODES)],
@@ -145,7 +140,7 @@ def test_encryption_is_automatic_never_downgraded_and_keys_rotate(
         inside = ["nsenter", "--target", str(containers.only(cluster.lab["w1"], a).pid), "--net"]
         cluster.lab["w1"].run([*inside, "curl", "-sf", "-m", "40", url])
 
-    for host in cluster.workers if not kernel_has_wireguard(cluster) else []:
+    for host in cluster.workers if not kernel_has_wireguard(cluster.workers[0]) else []:
         cluster.programs[host.name] = PROGRAM
         restart(cluster, host.name)
     condition_when(cluster, "TrafficEncrypted", "True")
@@ -161,6 +156,39 @@ def test_encryption_is_automatic_never_downgraded_and_keys_rotate(
     assert condition["reason"] == "EncryptionImpossible"
     assert cluster.status()["network"]["mode"] == "wireguard"
     assert cluster.lab["w1"].ip not in cluster.lab["w2"].run(["ip", "route", "show", "proto", "88"]).stdout
+
+
+def test_new_cluster_sends_no_plain_text_until_its_owner_allows_it() -> None:
+    with Lab(("h1", "h2"), registry=True) as lab, Cluster(lab, ["h1"], ["h1"]) as cluster:
+        cluster.programs["h1"] = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=/nowhere", ORCHESTR8]
+        cluster.programs["h2"] = [
+            "env",
+            f"ORCHESTR8_WORKER_WIREGUARD_PROGRAM={wireguard_program(lab['h2'])}",
+            ORCHESTR8,
+        ]
+        registry.start(lab)
+        cluster.start_first_master()
+        cluster.connect()
+        cluster.start_workers()
+        join = cluster.cli("token", "create").split()[1:]
+        lab["h2"].write("/etc/orchestr8/worker.d/none.toml", '[worker]\nwireguard_program = "/nowhere"\n')
+        advice = lab["h2"].run([ORCHESTR8, *join]).stderr
+        assert "modprobe wireguard" in advice
+        cluster.start_worker("h2")
+        (condition,) = condition_when(cluster, "NetworkUnavailable", "True", "h2")
+        assert "WireGuard is unavailable on node h1" in condition["message"]
+        cluster.api.request("DELETE", f"{SETTINGS}/cluster")
+
+        def routes() -> str:
+            return "".join(lab[name].run(["ip", "route", "show", "proto", "88"]).stdout for name in ("h1", "h2"))
+
+        with space(cluster.api, "plain") as here:
+            here.create(pod("first", web_container()), pod("second", web_container(), nodeName="h2"))
+            assert here.pod_when("first", "runs on the first node", is_live)["spec"]["nodeName"] == "h1"
+            assert "via" not in routes() and not is_live(here.get("Pod", "second"))
+            cluster.cli(*shlex.split(advice.partition("on a master: ")[2])[1:])
+            here.pod_when("second", "runs once the owner allows plain text", is_live)
+            until("both nodes have a plain route", routes, holds=lambda text: text.count(" via ") == 2)
 
 
 def public_keys(cluster: Cluster) -> set[str]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster.api import CONFIG_MAPS, PODS, Api, is_live, is_ready, until
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import Cluster, kernel_has_wireguard
 from tests.cluster.lab import Host, registry
 from tests.cluster.lab.lab import REGISTRY
 from tests.cluster.traffic import traffic
@@ -61,6 +61,8 @@ def build(cluster: Cluster, narrator: Narrator) -> None:
     with narrator.step("Start three masters: `orchestr8 master init` on the first, `orchestr8 join` on the others"):
         cluster.start_masters()
     narrator.show(f"{cluster.leader()} is the leader")
+    if not kernel_has_wireguard(cluster.masters[0]):
+        narrator.show("this kernel has no WireGuard, so the demo has turned the pod network's encryption off")
     with narrator.step("Add two workers, each with its own Podman: `orchestr8 join` with a one-line token"):
         cluster.start_workers()
     narrator.show(cluster.cli("get", "nodes"))

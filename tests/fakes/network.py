@@ -21,6 +21,7 @@ from orchestr8.worker.network.base import (
     ProxyPort,
 )
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
+from orchestr8.worker.network.overlay.desired import refusal
 
 
 class FakeNetwork:
@@ -41,7 +42,7 @@ class FakeNetwork:
         self.netns: dict[str, str] = {}
         self.routes: tuple[NodeRoute, ...] = ()
         self.overlay = DIRECT
-        self.problem = "the kernel has no WireGuard support (modprobe wireguard)"
+        self.problem = ""
         self.paths: tuple[ProbedPath, ...] = ()
         self.ports: tuple[ProxyPort, ...] = ()
         self.outside = ExternalTraffic()
@@ -97,7 +98,7 @@ class FakeNetwork:
         await trio.lowlevel.checkpoint()
         self._opened()
         self.routes, self.overlay = routes, spec
-        lacking = self.problem if spec.mode == "wireguard" else ""
+        lacking = refusal(spec, self.problem, has_peers=bool(routes))
         clear = () if spec.mode == "wireguard" else tuple(route.node for route in routes)
         return OverlayReport(problem=self.problem, mode=spec.mode, mtu=1500, unencrypted=clear, refused=lacking)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from tests.cluster.lab import HostProcess
 from tests.install.machine import Machine
 
 CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"%s"},"data":{"a":"b"}}'
@@ -68,3 +69,9 @@ def traces(host: Machine) -> set[str]:
         "find /etc /root /run /usr/local /var/cache /var/lib -name '*orchestr8*' -not -path '*/containers/storage/*'",
     )
     return set(host.type("; ".join([*commands, "true"])).splitlines())
+
+
+def allow_plain_text(master: Machine) -> HostProcess:
+    """Turn encryption off as soon as the master answers, because the machines' kernel may lack WireGuard."""
+    patch = """orchestr8 patch clustersettings cluster --type merge -p '{"spec":{"network":{"encrypt":"none"}}}'"""
+    return master.begin(f"for _ in $(seq 3000); do {patch} >/dev/null 2>&1 && exit; sleep 0.2; done; exit 1")

@@ -12,11 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.cluster import kernel_has_wireguard
 from tests.install import debian, dist, readme
 from tests.install.conftest import FILE
 from tests.install.looks import (
     CONFIG_MAP,
     FIND_FOREIGN_FILES,
+    allow_plain_text,
     containers,
     members,
     ready_pods,
@@ -93,7 +95,15 @@ def cluster(hosts: Hosts, bare: dict[str, set[str]]) -> Hosts:
     (first, line), *others = readme.counted("cluster")
     printed = hosts[first].type(line)
     for name, line in others:
-        assert f" {name} is ready" in hosts[name].type(readme.pasted(line, printed))
+        join = readme.pasted(line, printed)
+        if name == "w2" and not kernel_has_wireguard(hosts[name].lab[name]):
+            refused = hosts[name].type_as("root", join, check=False)
+            assert refused.returncode == 1 and "modprobe wireguard" in refused.stderr
+            assert status(hosts[first])["network"]["encrypted"]
+            hosts[first].type(refused.stderr.partition("on a master: ")[2])
+            hosts[first].wait_for("w2 may run pods", lambda: not status(hosts[first])["network"]["encrypted"])
+            hosts[first].type("orchestr8 wait node/w2 --for=condition=NetworkUnavailable=False")
+        assert f" {name} is ready" in hosts[name].type(join)
     return hosts
 
 
@@ -173,6 +183,7 @@ def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
     printed = host.type_as("jo", adopt).stdout
     assert containers(host) == before
 
+    assert allow_plain_text(host).wait() == 0
     join = readme.pasted(f"sudo ./orchestr8 join {host.address}:7443 o8....", printed)
     other.write(FAULT % "worker", CRASHES)
     assert other.type_as("jo", join, check=False).returncode == 1

@@ -9,7 +9,7 @@ import pytest
 
 from tests.install import dist, readme
 from tests.install.conftest import FILE
-from tests.install.looks import members, traces
+from tests.install.looks import allow_plain_text, members, traces
 from tests.install.machine import Machine, addresses, machines
 from tests.support.cli.screen import screen_rows
 
@@ -68,7 +68,8 @@ def test_error_includes_the_message_of_a_restricted_login(hosts: Hosts, forced: 
 def test_one_command_creates_a_cluster_that_the_laptop_can_use(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("cluster by ssh")
     assert readme.blocks("Several hosts") == [[line]]
-    rows = screen_rows(hosts[name].type_at_terminal(f"cd; stty rows 24 cols 80; {line}", []))
+    with allow_plain_text(hosts["m1"]):
+        rows = screen_rows(hosts[name].type_at_terminal(f"cd; stty rows 24 cols 80; {line}", []))
     print(*rows, sep="\n")  # run with -s to look at the screen
     assert rows[-1].strip() == hosts["m3"].type(READ_KEY)
     assert "the cluster has masters m1, m2, m3 and nodes w1, w2" in rows[-8:]

@@ -17,7 +17,7 @@ from orchestr8.release import file
 from orchestr8.release.versions import DIRECTORY, Versions
 from orchestr8.util.trees import remove_tree
 from tests.install import debian, dist
-from tests.install.looks import wait_for_leader
+from tests.install.looks import allow_plain_text, wait_for_leader
 from tests.install.machine import Machine, machines
 from tests.install.visited_site import visited_site
 
@@ -123,6 +123,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         remove_tree(unpacked.directory)
         created, command = Cluster(hosts), f"{DIRECTORY}/{dist.version()}/bin/orchestr8"
         created.m1.run(command, "master", "init", "--no-tokens", f"--address={created.m1.address}")
+        assert allow_plain_text(created.m1).wait() == 0
         for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):
             token = created.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
             flags = ["--master"] if role == "master" else []

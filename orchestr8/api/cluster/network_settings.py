@@ -22,6 +22,7 @@ WIREGUARD = "wireguard"
 VXLAN = "vxlan"
 ROUTES = "routes"
 DIRECT = "direct"  # direct routes to nodes on the same segment, VXLAN to all others
+ENCRYPTION_IMPOSSIBLE = "EncryptionImpossible"  # a reason of the node condition NetworkUnavailable
 HOST_FITS_PODS = "HostFitsPods"  # node condition: nothing on the host prevents pods from working
 
 
@@ -31,15 +32,15 @@ class NetworkSettings(ApiStruct, frozen=True, kw_only=True):
     overlay: Annotated[
         str | None,
         about(
-            "auto, wireguard, vxlan or routes. The default, auto, uses WireGuard if every node's kernel supports "
-            "it, and otherwise routes within a segment and VXLAN between segments."
+            "auto, wireguard, vxlan or routes. The default, auto, uses WireGuard. Without encryption, it uses routes "
+            "within a segment and VXLAN between segments."
         ),
     ] = None
     encrypt: Annotated[
         str | None,
         about(
-            "preferred (default): encrypt if possible, and report it if not. required: a node that cannot encrypt "
-            "runs no pods. none: do not encrypt."
+            "preferred (default): a new cluster is encrypted, and an unencrypted one switches once every node can. "
+            "required: switch at once; a node that cannot encrypt runs no pods. none: do not encrypt."
         ),
     ] = None
     mtu: Annotated[Int32 | None, about("MTU of pods in bytes. By default it is derived from the nodes' links.")] = None
@@ -86,6 +87,9 @@ class NetworkStatus(ApiStruct, frozen=True, kw_only=True):
     message: Annotated[str | None, about("Human-readable explanation, with any suggested action.")] = None
     sites: Annotated[tuple[NodeSite, ...], about("Site of each node. Empty unless NAT separates some nodes.")] = ()
     relay: Annotated[str | None, about("Public node that forwards traffic between sites behind NAT.")] = None
+    only_node: Annotated[
+        str | None, about("The first node, if it has no WireGuard. No other node runs pods while this is set.")
+    ] = None
 
 
 class WireGuardKey(ApiStruct, frozen=True, kw_only=True):

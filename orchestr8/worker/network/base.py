@@ -175,7 +175,8 @@ class OverlaySpec(msgspec.Struct, frozen=True, kw_only=True):
     ``mode`` is wireguard, vxlan, routes or direct; direct means plain routes within a segment and VXLAN otherwise. If
     encryption is ``required``, no traffic may ever be unencrypted. An ``mtu`` of 0 derives the pod MTU from the node's
     interface. ``generation`` is the desired WireGuard key generation. Other sites open tunnels to a node that
-    ``is_public``, and it may have to relay between them.
+    ``is_public``, and it may have to relay between them. If the cluster's first node has no WireGuard, it
+    ``runs_alone``, and for all others it is the ``blocking_node``.
     """
 
     mode: str = "direct"
@@ -185,6 +186,8 @@ class OverlaySpec(msgspec.Struct, frozen=True, kw_only=True):
     vxlan_port: int = 4789
     generation: int = 0
     is_public: bool = False
+    runs_alone: bool = False
+    blocking_node: str = ""
 
 
 DIRECT = OverlaySpec()

@@ -17,9 +17,10 @@ from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS
 from tests.bench.peers.app import NAME_VARIABLE, PORT, Version
 from tests.bench.peers.driver import CPU_MILLICORES, MASTERS, MEMORY_MIB, WORKERS, Driver, run_on_each
 from tests.cluster.api import NODES, is_ready, until
-from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
+from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, SETTINGS, Cluster
 from tests.cluster.lab import Host, Lab
 
+_PLAIN_TEXT = {"spec": {"network": {"encrypt": "none"}}}
 _STATUS = "/orchestr8/v1/status"
 _TOKENS_NAMESPACE = f"/api/v1/namespaces/{join_tokens.NAMESPACE}"
 
@@ -43,6 +44,9 @@ class Orchestr8Driver(Driver):
         first = self.masters[0]
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
         until("a leader has created the tokens' namespace", lambda: self.request("GET", _TOKENS_NAMESPACE), holds=bool)
+        # The peers do not encrypt either.
+        settings = until("the cluster has settings", lambda: self.request("GET", f"{SETTINGS}/cluster"), holds=bool)
+        self.request("PUT", f"{SETTINGS}/cluster", settings | _PLAIN_TEXT)
         line = f"orchestr8 join {first.ip}:{RPC_PORT} {self._create_token()}"
         run_on_each(self.workers, lambda worker: self._cluster.join_and_start(worker.name, line))
 

@@ -26,6 +26,7 @@ from tests.cluster.images import archives
 from tests.cluster.lab import images
 from tests.cluster.lab.inside import Inside, entered
 from tests.install import debian, dist
+from tests.install.looks import allow_plain_text
 from tests.install.machine import machines
 
 _MASTERS = ("m1", "m2", "m3")
@@ -72,6 +73,7 @@ class RealHosts:
 
         started = time.monotonic()
         m1.run(command, "master", "init", "--no-tokens", f"--address={m1.address}")
+        allow_plain_text(m1).wait()
         for name in _MASTERS[1:]:
             join(name)
         _each(join, self._workers)

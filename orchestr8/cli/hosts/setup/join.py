@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import importlib
+import os
 import socket
 import sys
 from pathlib import Path
@@ -263,12 +264,26 @@ def _read_token(argument: str | None, in_file: str | None) -> str:
 
 def _warn_about_requirements() -> None:
     """Warn about anything that would prevent the worker from running pods."""
+    from orchestr8.doctor.pairs import WIREGUARD_REMEDY
     from orchestr8.worker import requirements
 
     try:
         requirements.check()
     except ConfigError as error:
         printing.print_warnings([error.message])
+    if os.geteuid() == 0 and (problem := _wireguard_problem()):
+        limit = "Without it, only one node of an encrypted cluster runs pods"
+        printing.print_warnings([f"WireGuard is unavailable: {problem}. {limit}. To fix this, {WIREGUARD_REMEDY}"])
+
+
+def _wireguard_problem() -> str:
+    import trio
+
+    from orchestr8 import config
+    from orchestr8.worker.network.commands import CommandRunner
+    from orchestr8.worker.network.overlay.wireguard import WireGuardSupport
+
+    return trio.run(WireGuardSupport(CommandRunner(), config.load_worker().worker.wireguard_program).problem)
 
 
 def _route_addresses(where: str) -> tuple[str, str]:

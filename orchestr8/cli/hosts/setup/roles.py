@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from orchestr8.api.cluster.network_settings import ENCRYPTION_IMPOSSIBLE
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.hosts.local import access, starting
 from orchestr8.cli.hosts.nodes import node_control
@@ -16,6 +17,7 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import MASTERS_PATH
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
+from orchestr8.problems import from_message
 
 _READY_SECONDS = 600.0
 _API_SECONDS = 30.0
@@ -74,6 +76,16 @@ def _disconnected_voters(response: Mapping[str, Any]) -> list[str]:
     return [each["name"] for each in response["masters"] if each["role"] != "learner" and not each["connected"]]
 
 
+def can_run_pods(node: Mapping[str, Any]) -> bool:
+    """Return whether the node is Ready and has reported on its network. Raises Failure if WireGuard is missing."""
+    conditions = (node.get("status") or {}).get("conditions") or ()
+    network = next((each for each in conditions if each["type"] == "NetworkUnavailable"), None)
+    if network and network.get("reason") == ENCRYPTION_IMPOSSIBLE:
+        cause, remedy = from_message(network["message"])
+        raise Failure(f"node {node['metadata']['name']} has joined. However, {cause}", remedy)
+    return network is not None and document_is_ready(node)
+
+
 def start_worker(settings: WorkerSettings, *, restart: bool = True) -> None:
     """Start the local worker and wait until its node is Ready. Raises Failure."""
     name = settings.worker.name
@@ -85,7 +97,7 @@ def start_worker(settings: WorkerSettings, *, restart: bool = True) -> None:
         def pending() -> str:
             nonlocal last_response_at, is_ready
             try:
-                is_ready = document_is_ready(cluster.api.get(f"/api/v1/nodes/{name}"))
+                is_ready = can_run_pods(cluster.api.get(f"/api/v1/nodes/{name}"))
             except NotFound:
                 pass
             # the worker only needs the RPC port, so it may work without the API

@@ -23,9 +23,10 @@ _PERMANENT_FIELDS = ("key_generation", "pod_cidr_v6", "service_cidr_v6")  # neve
 
 
 def reset_settings(settings: ClusterSettings, view: View, context: AdmissionContext) -> ClusterSettings:
-    """Return the settings that result from a delete: a new object with the defaults."""
+    """Return the settings that result from a delete: a new object with the defaults. Encryption stays on."""
     meta = ObjectMeta(name=NAME, uid=context.names.uid(), creation_timestamp=to_seconds(context.now), generation=1)
-    return with_status(ClusterSettings(metadata=meta, spec=_default_spec(settings)), view.list(Node))
+    reset = ClusterSettings(metadata=meta, spec=_default_spec(settings), status=settings.status)
+    return with_status(reset, view.list(Node))
 
 
 def create_settings(settings: Any, sent: ClusterSettings) -> ClusterSettings:

@@ -1,8 +1,9 @@
 """Select the cluster-wide overlay network mode, and publish it in ``ClusterSettings.status.network``. Pure.
 
-``auto`` selects WireGuard once every node reports that it supports it. The cluster then stays encrypted: a node that
-joins without WireGuard gets no pods, and only an operator's change to the settings disables encryption. The controller
-also creates the ClusterSettings if they are missing, so that operators always have an object to edit.
+A new cluster starts with WireGuard, and only an operator's change to the settings disables it. A node that joins
+without WireGuard gets no pods. If the first node lacks it, that node runs pods alone, since it has no traffic to
+encrypt. With ``auto``, an unencrypted cluster switches to WireGuard once every node supports it. The controller also
+creates the ClusterSettings if they are missing, so that operators always have an object to edit.
 
 If NAT separates some nodes, the status also lists their sites and names the node that relays between them.
 """
@@ -50,8 +51,8 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def with_status(settings: ClusterSettings, nodes: Sequence[Node]) -> ClusterSettings:
-    """Return the settings with a status computed for these nodes, ignoring any previous mode."""
-    network = network_status(settings.spec.network, NetworkStatus(), nodes)
+    """Return the settings with their status brought up to date."""
+    network = network_status(settings.spec.network, settings.status.network, nodes)
     return msgspec.structs.replace(settings, status=ClusterSettingsStatus(network=network))
 
 
@@ -89,12 +90,24 @@ def _choose_mode(desired: NetworkSettings, before: NetworkStatus, nodes: Sequenc
         return _encrypted(reason, lacking)
     if encrypt == "none":
         return _unencrypted(DIRECT, "EncryptionSwitchedOff", "spec.network.encrypt is none")
-    if before.mode == WIREGUARD:
-        return _encrypted("EveryNodeHadWireGuard", lacking)
-    if nodes and not lacking:
-        return _encrypted("EveryNodeHadWireGuard", ())
+    if before.mode in (None, WIREGUARD) or (nodes and not lacking):
+        if only_node := _choose_only_node(nodes, before.only_node):
+            message = f"only {only_node} runs pods, because it has no WireGuard and so cannot reach other nodes"
+            return NetworkStatus(
+                mode=WIREGUARD, encrypted=True, reason="FirstNodeLacksWireGuard", message=message, only_node=only_node
+            )
+        return _encrypted("EncryptedByDefault", lacking)
     message = f"not every node has WireGuard: {_format_list(lacking)}" if lacking else "there are no nodes yet"
     return _unencrypted(DIRECT, "WireGuardMissing", message)
+
+
+def _choose_only_node(nodes: Sequence[Node], current: str | None) -> str | None:
+    """Return the node that runs pods without WireGuard. It stays chosen, so that a join never stops its pods."""
+    reported = [(node.metadata, node.status.overlay.wireguard) for node in nodes if node.status.overlay]
+    lacking = {meta.name: str(meta.creation_timestamp) for meta, has_wireguard in reported if not has_wireguard}
+    if current in lacking:
+        return current
+    return min(sorted(lacking), key=lacking.__getitem__, default=None) if len(lacking) == len(reported) else None
 
 
 def _encrypted(reason: str, lacking: Sequence[str]) -> NetworkStatus:

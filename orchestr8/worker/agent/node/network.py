@@ -15,10 +15,10 @@ from datetime import datetime
 import msgspec
 import trio
 
-from orchestr8.api.cluster.network_settings import WIREGUARD, NodeOverlay, WireGuardKey
+from orchestr8.api.cluster.network_settings import ENCRYPTION_IMPOSSIBLE, WIREGUARD, NodeOverlay, WireGuardKey
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.doctor.model import ProbedPath
-from orchestr8.doctor.pairs import large_packets_lost, listed
+from orchestr8.doctor.pairs import WIREGUARD_REMEDY, large_packets_lost, listed
 from orchestr8.logs import get_logger
 from orchestr8.problems import as_message
 from orchestr8.util.wakeup import Wakeup, next_tick
@@ -187,6 +187,8 @@ class NodeNetwork:
         if self._report.failed and (before is None or before.failed != self._report.failed):
             get_logger().error("failed to set a route to another node", why=self._report.failed)
         if self._report.refused:
+            if before is None or not before.refused:
+                get_logger().error("this node starts no pods", why=self._report.refused, next=WIREGUARD_REMEDY)
             self._addresses.close(self._report.refused)
         else:
             self._addresses.use(self._pod_cidrs)
@@ -275,15 +277,11 @@ def network_report(
 
 def _unavailable_condition(report: OverlayReport, failed: str) -> ConditionRow:
     if report.refused:
-        remedy = (
-            "install what is missing on this node, or disable encryption for the whole cluster: orchestr8 edit "
-            "clustersettings cluster  # set spec.network.encrypt: none"
-        )
         return (
             UNAVAILABLE,
             True,
-            "EncryptionImpossible",
-            as_message(f"{report.refused}; this node will not start pods", remedy),
+            ENCRYPTION_IMPOSSIBLE,
+            as_message(f"{report.refused}; this node will not start pods", WIREGUARD_REMEDY),
         )
     if failed:
         return (UNAVAILABLE, True, "NetworkNotPrepared", failed)

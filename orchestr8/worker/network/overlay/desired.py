@@ -5,9 +5,9 @@ Users can write these objects, so values that the kernel would reject are skippe
 
 A working route is replaced only by another working route. During a key rotation or mode change, each route stays on its
 old link until the new one has completed a handshake (WireGuard) or the other nodes have had time to set up theirs
-(VXLAN, routes). If encryption is only preferred, a firewall that blocks WireGuard therefore causes no outage, and the
-nodes report that traffic is unencrypted. If it is required, unencrypted routes are dropped immediately. Unused links
-are removed last.
+(VXLAN, routes). When an unencrypted cluster switches, a firewall that blocks WireGuard therefore causes no outage, and
+the nodes report that traffic is unencrypted. If encryption is required, unencrypted routes are dropped immediately. A
+new cluster never has any. Unused links are removed last.
 
 Traffic from this node's pods to another node's own address also uses the tunnel, through a routing table selected by
 source address. Replies to node ports and to a node's processes are therefore encrypted too. The tunnel's own packets
@@ -97,7 +97,20 @@ def overlay_spec(settings: ClusterSettings, node_name: str = "") -> OverlaySpec:
         vxlan_port=network.vxlan_port or DEFAULT_VXLAN_PORT,
         generation=network.key_generation or 0,
         is_public=any(each.node == node_name and each.public_address for each in decision.sites),
+        runs_alone=decision.only_node == node_name,
+        blocking_node="" if decision.only_node == node_name else decision.only_node or "",
     )
+
+
+def refusal(spec: OverlaySpec, problem: str, *, has_peers: bool) -> str:
+    """Return why this node may run no pods, or "". ``problem`` is why it has no WireGuard."""
+    if spec.mode != WIREGUARD or spec.runs_alone or not (has_peers or spec.required):
+        return ""
+    if problem:
+        return f"traffic between nodes must be encrypted, but WireGuard is unavailable on this node: {problem}"
+    if spec.blocking_node:
+        return f"traffic between nodes must be encrypted, but WireGuard is unavailable on node {spec.blocking_node}"
+    return ""
 
 
 OTHERS_READY_SECONDS = 3.0  # all nodes learn of a new mode within a second of each other
@@ -114,13 +127,14 @@ def desired_overlay(
 ) -> DesiredOverlay:
     """Return the desired overlay. ``elapsed_seconds`` is the time since this node learnt of the current mode."""
     node_addresses = frozenset(node_address(cidr) for cidr in node.pod_cidrs)
-    if spec.mode == WIREGUARD and node.problem:
+    refused = refusal(spec, node.problem, has_peers=bool(peers))
+    if refused or (spec.mode == WIREGUARD and node.problem):
+        lacking = "this node" if node.problem else spec.blocking_node
         return DesiredOverlay(
             node_addresses=node_addresses,
             mtu=_pod_mtu(spec, observed, WIREGUARD_BYTES),
-            refused="traffic between nodes must be encrypted, but WireGuard is unavailable on this node: "
-            f"{node.problem}",
-            unreachable={peer.node: "WireGuard is unavailable on this node" for peer in peers},
+            refused=refused,
+            unreachable={peer.node: f"WireGuard is unavailable on {lacking}" for peer in peers},
         )
     builder = _OverlayBuilder(spec, node, observed, elapsed_seconds)
     by_name = {peer.node: peer for peer in peers}

@@ -12,11 +12,12 @@ import pytest
 from orchestr8.api.cluster.network_settings import NetworkStatus, NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
 from orchestr8.api.cluster.security_settings import SecuritySettings
-from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
+from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.controllers.network.overlay_mode import with_status
 from orchestr8.master.status.report import (
     cluster_status,
     has_quorum,
@@ -180,7 +181,11 @@ def test_age_falls_back_to_the_last_disk_write_after_a_restart() -> None:
 
 def test_network_line_reports_unencrypted_traffic() -> None:
     output = NodeStatus(overlay=NodeOverlay(wireguard=False, problem="no module", mtu=1450))
-    answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(Node(metadata=ObjectMeta(name="w1"), status=output)))
+    w1 = Node(metadata=ObjectMeta(name="w1"), status=output)
+    before = ClusterSettings(
+        metadata=DEFAULTS.metadata, status=ClusterSettingsStatus(network=NetworkStatus(mode="direct"))
+    )
+    answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(w1, with_status(before, [w1])))
     assert answer["network"]["encrypted"] is False
     assert answer["network"]["line"] == (
         "routes within a segment, VXLAN across segments, MTU 1450; traffic between nodes is NOT encrypted:"

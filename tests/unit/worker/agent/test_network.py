@@ -47,6 +47,7 @@ async def test_no_pod_starts_until_required_encryption_is_available(
     autojump_clock: MockClock,
 ) -> None:
     async with world() as w:
+        w.network.problem = "no module"
         w.cluster.put(settings(encrypt="required"))
         await w.cluster.until(lambda: w.cluster.condition("NetworkUnavailable") == "True")
         w.cluster.put(pod())
@@ -62,6 +63,7 @@ async def test_running_pods_survive_network_unavailable(autojump_clock: MockCloc
     async with world() as w:
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        w.network.problem = "no module"
         w.cluster.put(settings(encrypt="required"))
         await w.cluster.until(lambda: w.cluster.condition("NetworkUnavailable") == "True")
         await trio.sleep(30)
@@ -72,7 +74,7 @@ async def test_node_reports_overlay_status_and_path_mtu_probes(autojump_clock: M
     async with world() as w:
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")
         output = w.cluster.node_status.overlay
-        assert output is not None and output.wireguard is False and output.mode == "direct"
+        assert output is not None and output.wireguard is True and output.mode == "direct"
         w.network.paths = (ProbedPath(node="w2", packet_bytes=1450, passing_bytes=1400),)
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "False")
         w.network.paths = ()

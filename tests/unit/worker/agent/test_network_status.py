@@ -56,7 +56,7 @@ def test_impossible_encryption_sets_network_unavailable_with_a_fix() -> None:
     assert output["NetworkUnavailable"].startswith(
         "True EncryptionImpossible no WireGuard: no module; this node will not start pods"
     )
-    assert "spec.network.encrypt: none" in output["NetworkUnavailable"]
+    assert '"encrypt":"none"' in output["NetworkUnavailable"]
 
 
 def test_lost_large_packets_are_reported_with_node_size_and_fix() -> None:
