@@ -48,4 +48,11 @@ and Service rules that its worker has written. The search has no replicated volu
 archive of PostgreSQL, and its masters are not rebooted.
 """
 
-from tests.simulation.combinations import bind_mounts, holds, image_volumes, previews, rewinds  # noqa: F401 - actions
+from tests.simulation.combinations import (  # noqa: F401 - actions
+    bind_mounts,
+    holds,
+    image_volumes,
+    previews,
+    resource_limits,
+    rewinds,
+)

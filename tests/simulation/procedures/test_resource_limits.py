@@ -41,7 +41,7 @@ async def test_limits_reach_every_workload_until_they_are_removed(tmp_path, auto
         assert await limits(cluster) == [{}, {"memory": "2Gi"}, {}, {}]
         assert not await resources(cluster, "deploy/shop") and not (await settled_spec(cluster)).memory
         await cluster.run(deploy(cluster, "v3", "--memory 1Gi"))
-        assert "--memory 1Gi" in await cluster.run("rollback app/shop --yes")
+        assert "--memory 1Gi" in (await cluster.attempt("rollout undo deploy/shop")).stderr
 
 
 async def test_bad_limits_and_earlier_ones(tmp_path, autojump_clock):
