@@ -84,6 +84,7 @@ class FakeVolumes:
     def __init__(self) -> None:
         self.data: dict[str, bytes] = {}
         self.sampled: dict[str, bytes] = {}  # the paths that each proxy pod has reported
+        self.logged: dict[str, bytes] = {}  # the requests that each proxy pod has logged
         self.appended: dict[str, bytes] = {}  # by pod UID, for ``take_file``
         self.mounted: dict[tuple[str, str], str] = {}
         self.owned: dict[tuple[str, str], int] = {}
@@ -193,7 +194,9 @@ class FakeVolumes:
 
     async def take_file(self, pod_uid: str, volume: str, name: str, limit_bytes: int) -> bytes:
         await trio.lowlevel.checkpoint()
-        return (self.sampled if name == "pages" else self.appended).pop(pod_uid, b"")[:limit_bytes]
+        return {"pages": self.sampled, "requests": self.logged, "traffic": self.appended}[name].pop(pod_uid, b"")[
+            :limit_bytes
+        ]
 
     async def pods_with_mounts(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()

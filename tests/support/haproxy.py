@@ -168,7 +168,7 @@ class Proxy:
             with contextlib.suppress(OSError):
                 if str(self._run).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
                     os.kill(pid, signal.SIGKILL)
-                    until("the process has exited", lambda pid=pid: _has_ended(pid), holds=bool, step=0.005)
+                    until("the process has exited", lambda pid=pid: has_ended(pid), holds=bool, step=0.005)
         self._supervisor, self._pids = None, set()
 
     def connect(
@@ -298,7 +298,7 @@ class Http2Stream:
         return data
 
 
-def _has_ended(pid: int) -> bool:
+def has_ended(pid: int) -> bool:
     """Return whether all threads have exited.
 
     The main thread stops listing its sockets while another thread may still hold them open.

@@ -1,1 +1,1 @@
-"""Serve the merged logs of many pods. route.py parses and authorizes requests; fan_out.py reads from workers."""
+"""Serve merged logs. route.py parses and authorizes; fan_out.py reads the logs of pods, and requests.py of proxies."""

@@ -1,5 +1,7 @@
 """Serve /orchestr8/v1/logs/namespaces/NAMESPACE: the logs of a pod, a workload or a selector as one stream.
 
+Below it, /requests has the requests that the proxies got for such pods.
+
 The response has one JSON object per line. It is sent over HTTP or a WebSocket, which does not count towards a browser's
 limit of six connections per host.
 """
@@ -9,6 +11,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import msgspec
@@ -17,16 +20,18 @@ from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.machinery import selectors
+from orchestr8.api.network.request_log import RequestSearch, parse_statuses
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.apiserver.messages import AnyResponse, HttpError, Query, SocketResponse, StreamResponse
+from orchestr8.master.apiserver.messages import AnyResponse, HttpError, Query, Send, SocketResponse, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
 from orchestr8.master.logs import fan_out as merged_logs
+from orchestr8.master.logs.requests import RequestReader, selected_services
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
@@ -43,12 +48,15 @@ class LogsRoute:
         self._worker_streams = Counter[str]()
 
     async def answer(self, deps: FeatureDeps, call: Call) -> AnyResponse:
-        request, query = call.request, call.request.query
-        if len(call.rest) != 2 or call.rest[0] != "namespaces" or not call.rest[1]:
-            raise NotFound("logs are at /orchestr8/v1/logs/namespaces/NAMESPACE")
-        if request.method != "GET":
+        if call.rest[:1] != ["namespaces"] or not "".join(call.rest[1:2]) or call.rest[2:] not in ([], ["requests"]):
+            raise NotFound("logs are at /orchestr8/v1/logs/namespaces/NAMESPACE[/requests]")
+        if call.request.method != "GET":
             raise HttpError(405, "MethodNotAllowed", "logs are read-only: use GET")
-        namespace, pod = call.rest[1], query.text("pod")
+        return await (self._answer_requests if call.rest[2:] else self._answer_lines)(deps, call, call.rest[1])
+
+    async def _answer_lines(self, deps: FeatureDeps, call: Call, namespace: str) -> AnyResponse:
+        query = call.request.query
+        pod = query.text("pod")
         needed = Attributes("get", resource="pods", subresource="log", namespace=namespace, name=pod)
         call.require(needed)
         if not pod:
@@ -70,10 +78,45 @@ class LogsRoute:
         share = merged_logs.StreamShare(call.identity.user, self._worker_streams)
         sees_nodes = call.may(Attributes("list", resource="nodes"))
         fan_out = merged_logs.FanOut(deps, search, workload, share, stays=query.flag("stay"), sees_nodes=sees_nodes)
-        if request.upgrade:
-            protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
-            return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)
-        return call.stream(StreamResponse(fan_out.run, content_type=JSON_LINES), needed)
+        return _respond(call, fan_out.run, needed)
+
+    async def _answer_requests(self, deps: FeatureDeps, call: Call, namespace: str) -> AnyResponse:
+        query = call.request.query
+        needed = Attributes("get", resource="pods", subresource="log", namespace=namespace)
+        call.require(needed)
+        call.require(Attributes("list", resource="pods", namespace=namespace))
+        if query.text("pod"):
+            raise BadRequest("requests are not logged by pod: select a workload, or pods by their labels")
+        lines = _parse_search(query, namespace, deps.clock.now())
+        found = await _find(call, deps, "Namespace", "", namespace)
+        if query.text("workload"):
+            lines = _restrict_to_workload(lines, await _workload(call, deps, namespace), deps.store.view())
+        services = (
+            frozenset[str]() if lines.cron_job else selected_services(deps.store.view(), namespace, lines.selector)
+        )
+        if services == frozenset():
+            raise NotFound("no Service selects these pods, so the proxies send them no requests")
+        slower_than = query.number("slowerThanMilliseconds")
+        search = RequestSearch(
+            namespace=namespace,
+            namespace_uid=found.obj.metadata.uid,
+            services=services,
+            statuses=parse_statuses(query.text("status")),
+            slower_than_milliseconds=slower_than and min(slower_than, 1000 * limits.SECONDS_MAX),
+            since_milliseconds=int(1000 * (lines.since or 0)),
+            match=lines.match,
+        )
+        share = merged_logs.StreamShare(call.identity.user, self._worker_streams)
+        sees_nodes = call.may(Attributes("list", resource="nodes"))
+        reader = RequestReader(deps, search, share, tail=lines.tail_lines, follow=lines.follow, sees_nodes=sees_nodes)
+        return _respond(call, reader.run, needed)
+
+
+def _respond(call: Call, write: Callable[[Send], Awaitable[None]], needed: Attributes) -> AnyResponse:
+    if call.request.upgrade:
+        protocol = choose_subprotocol(call.request, (_SUBPROTOCOL,), "logs")
+        return call.stream(SocketResponse(lambda socket: write_to_socket(socket, write), protocol), needed)
+    return call.stream(StreamResponse(write, content_type=JSON_LINES), needed)
 
 
 def _parse_search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:

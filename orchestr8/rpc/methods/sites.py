@@ -1,4 +1,4 @@
-"""The stream with which masters read the request figures of a worker's sites."""
+"""The streams with which masters read the requests and request figures of a worker's sites."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from typing import Annotated
 import msgspec
 
 from orchestr8 import limits
+from orchestr8.api.network.request_log import LoggedRequest, RequestSearch
 from orchestr8.api.network.site_traffic import COLUMNS
 from orchestr8.rpc.methods import RpcStream
 from orchestr8.rpc.service import MASTERS
 
+REQUESTS_PER_MESSAGE = 250
 _Minutes = Annotated[int, msgspec.Meta(ge=1, le=limits.USAGE_HISTORY_MINUTES)]
 _Counts = Annotated[list[Annotated[int, msgspec.Meta(ge=0)]], msgspec.Meta(min_length=COLUMNS, max_length=COLUMNS)]
 
@@ -38,6 +40,14 @@ class PagesParams(msgspec.Struct, frozen=True):
     hosts: list[str]
 
 
+class RequestBatch(msgspec.Struct, frozen=True):
+    """``position`` is the same in all messages of a response. A later search can continue after it."""
+
+    position: int
+    requests: Annotated[list[LoggedRequest], msgspec.Meta(max_length=REQUESTS_PER_MESSAGE)] = []
+
+
 _Path = Annotated[str, msgspec.Meta(pattern=r"\A/[!-~]{0,199}\Z")]
 USAGE_PAGES = RpcStream[PagesParams, None, list[tuple[str, _Path]]]("usage.pages", MASTERS)
+USAGE_REQUESTS = RpcStream[RequestSearch, None, RequestBatch]("usage.requests", MASTERS)
 USAGE_SITES = RpcStream[SitesParams, None, SiteRows]("usage.sites", MASTERS)

@@ -283,6 +283,7 @@ class _Agent:
         for each in (trust.service, node.kubelet_paths.service, node.history.service, *host_services):
             service.include(each)
         service.include(node.traffic.service)
+        service.include(node.requests.service)
         service.include(node.newest_images.service)
         return service
 
@@ -314,6 +315,7 @@ class _Agent:
         start("usage measurement", node.usage.run)
         start("the usage history", node.history.save_periodically)
         start("the traffic history", node.traffic.run)
+        start("the request log", node.requests.run)
         start("the logs of deleted pods", node.deleted_logs.run)
         if context.settings.kubelet_port:
             start("the kubelet API", node.kubelet_server.run, context.settings.kubelet_port)

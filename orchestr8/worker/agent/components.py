@@ -35,6 +35,7 @@ from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from orchestr8.worker.agent.node.network import NodeNetwork, NodeNetworkReport
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
 from orchestr8.worker.agent.node.request_holds import RequestHolds
+from orchestr8.worker.agent.node.request_log import RequestLog
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
 from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.static_pods import StaticPods
@@ -242,6 +243,7 @@ class NodeComponents:
         )
         self.history = UsageHistory(host, clock, assignments)
         self.traffic = TrafficHistory(host, clock, assignments)
+        self.requests = RequestLog(host, clock, assignments)
         self.usage = UsageReporter(
             host, runtime, context.outbox, clock, lambda uid: assignments().api_uid(uid), self.history
         )
@@ -254,6 +256,7 @@ class NodeComponents:
         await self.image_collector.load_records()
         await self.history.load()
         await self.traffic.load()
+        await self.requests.load()
         await self.eviction.measure()  # before the first pod is admitted
         with trio.move_on_after(STARTUP_WAIT_SECONDS):
             await self.status.list_images()

@@ -7,7 +7,7 @@ ratios are more meaningful than the absolute numbers.
 The manual HAProxy runs in two configurations. The first has the same features as ours: it accepts 32 KiB of headers,
 and buffers each request to retry it if a pod closes the connection. This is the one to match. The bare configuration
 fails such requests and avoids the copy, which shows the cost of these features. Our proxy also runs without the lines
-that count each site's requests, which shows the cost of counting.
+that count each site's requests, which shows the cost of counting, and without those of the request log.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from orchestr8.master.ingress.classic import routing
 from orchestr8.master.ingress.proxy import haproxy
@@ -36,7 +38,11 @@ _CONNECTIONS = 32
 _BACKEND = "127.96.0.1"
 _BY_HAND, _BARE = "HAProxy by hand", "bare HAProxy"
 _UNCOUNTED = "ours without counting"
-_COUNTING_LINE = re.compile(r"(?m)^  (description .*|.*txn\.(started|weight|bucket).*)\n")
+_COUNTING_LINE = re.compile(r"(?m)^  (description .*|.*txn\.(weight|bucket).*)\n")
+_UNLOGGED = "ours without the request log"
+_LOGGING_LINE = re.compile(
+    r"(?m)^  (no option dontlog-normal|log ring@.*|.*(unique-id|x-orchestr8-check|txn\.(every|kind)).*)\n"
+)
 _DUTIES = "  retry-on conn-failure empty-response\n  option redispatch 1\n"
 _DEFAULTS = "defaults\n  mode http\n  timeout connect 5s\n  timeout client 1m\n  timeout server 1m\n"
 _HAPROXY = ("/usr/sbin/haproxy", "-f")
@@ -67,6 +73,7 @@ def measure(repetitions: int, seconds: int) -> list[Figure]:
         ratio(_BY_HAND, 0.95),
         ratio(_BARE, None),
         ratio(_UNCOUNTED, None),
+        ratio(_UNLOGGED, 0.90),
         figure("requests through the proxy", "/s", "rate"),
         figure("latency through the proxy, p99", "ms", "p99"),
         figure("processor time of the proxy for a request", "µs", "cpu"),
@@ -80,6 +87,9 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
     sites = [ingress(f"s{n}", (f"s{n}.lab", "Prefix", "/", f"s{n}:{backend}")) for n in range(HOSTS)]
     services = [service(f"s{n}", _BACKEND, ("http", backend)) for n in range(HOSTS)]
     view = view_of(settings(httpPort=port), *sites, *services)
+    routes = routes_of(view, routing.ingress_routes(view).listeners)
+    # Without the UID of their namespace, requests would be neither written nor sampled.
+    routes = replace(routes, namespace_uids=((sites[0].metadata.namespace, "uid"),), check_token="0" * 32)
     with ExitStack() as stack:
 
         def by_hand(name: str, address: str, head: str) -> _Running:
@@ -101,20 +111,24 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
             until(f"{name} listens", lambda: _listens(address), holds=bool)
             return _Running(address, process.pid)
 
+        def without(name: str, lines: re.Pattern[str]) -> _Running:
+            proxy = stack.enter_context(running_proxy(directory / name, LOOK_SECONDS="0.1"))
+            files = haproxy.configuration(routes)
+            verdict = proxy.offer(files | {haproxy.MAIN_FILE: lines.sub("", files[haproxy.MAIN_FILE])})
+            assert verdict.startswith("proxy: serves"), verdict
+            return _Running((proxy.address, port), proxy.pid)
+
         answering = f"frontend all\n  bind {_BACKEND}:{backend}\n  http-request return status 200\n"
         start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", *_HAPROXY)
         ours = stack.enter_context(running_proxy(directory / "ours", LOOK_SECONDS="0.1"))
-        ours.serve(routes := routes_of(view, routing.ingress_routes(view).listeners))
-        uncounted = stack.enter_context(running_proxy(directory / "uncounted", LOOK_SECONDS="0.1"))
-        files = haproxy.configuration(routes)
-        verdict = uncounted.offer(files | {haproxy.MAIN_FILE: _COUNTING_LINE.sub("", files[haproxy.MAIN_FILE])})
-        assert verdict.startswith("proxy: serves"), verdict
+        ours.serve(routes)
         (directory / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
         yield {
             "ours": _Running((ours.address, port), ours.pid),
             _BY_HAND: by_hand("hand", "127.0.0.1", f"global\n  tune.bufsize 32768\n{_DEFAULTS}{_DUTIES}"),
             _BARE: by_hand("bare", "127.0.0.3", _DEFAULTS),
-            _UNCOUNTED: _Running((uncounted.address, port), uncounted.pid),
+            _UNCOUNTED: without("uncounted", _COUNTING_LINE),
+            _UNLOGGED: without("unlogged", _LOGGING_LINE),
         }
 
 

@@ -61,6 +61,14 @@ def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, ku
         assert wait_for_response(worker.ip, "a.lab", "/cgi-bin/who").startswith("b-")
         assert wait_for_response(worker.ip, "x.w.lab", "/cgi-bin/who").startswith("a-")
         assert ask(worker.ip, "w.lab")[0] == 404
+    for worker in ingress_on.workers:
+        assert ask(worker.ip, "a.lab", f"/missing/{worker.name}?key=hunter2")[0] == 404
+    namespace = kubectl.out("get", "ingress", "web", "-o", "jsonpath={.metadata.namespace}")
+    words = ("logs", "deploy/a", "-n", namespace, "--requests", "--status", "4xx", "--grep", "/missing")
+    logged = until("both are logged", lambda: ingress_on.cli(*words).splitlines(), holds=lambda lines: len(lines) > 1)
+    expected = [["404", "GET", f"a.lab/missing/{each.name}"] for each in ingress_on.workers]
+    assert [[line.split()[at] for at in (2, 4, 5)] for line in logged] == expected
+    assert not ingress_on.cli(*words, "--slower-than", "60000ms")
     shown = kubectl.out("get", "ingress", "web", "--no-headers").split()
     assert shown[:3] == ["web", "orchestr8", "a.lab,*.w.lab,a.lab"]
     kubectl.until(  # after a reboot, a proxy responds before its pod is reported as ready

@@ -12,10 +12,12 @@ import msgspec
 import trio
 
 from orchestr8.api.access.rbac import PolicyRule, Role, RoleBinding, RoleRef, Subject
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
@@ -68,6 +70,16 @@ class Site:
         self.api.store.put(namespace)
         for each in self.worlds.values():
             each.cluster.put(namespace)
+
+    def start_proxies(self, namespace: str = "kube-system") -> None:
+        """Give each node a proxy, whose UID is its name after "proxy-"."""
+        for node, world in self.worlds.items():
+            meta = ObjectMeta(name=node, namespace=namespace, uid=f"proxy-{node}", labels={PROXY_LABEL: "proxy"})
+            containers = (msgspec.structs.replace(pod().spec.containers[0], image=HAPROXY_IMAGE),)
+            spec = msgspec.structs.replace(pod().spec, node_name=node, containers=containers)
+            proxy = msgspec.structs.replace(pod(), metadata=meta, spec=spec)
+            self.api.store.put(proxy)
+            world.cluster.put(proxy)
 
     async def start(self, name: str, node: str, script: str, app: str = "web", **spec: Any) -> Pod:
         """Run a pod, and return when its container has started."""

@@ -12,6 +12,7 @@ import click
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.objects.containers.merged_logs import open_merged, print_merged
+from orchestr8.cli.objects.containers.request_log import print_requests
 from orchestr8.cli.objects.workloads.pods import Pod, current_pods, find_pods, selector_of, with_pod_timeout_option
 from orchestr8.cli.options.cluster import with_cluster, with_stale_option
 from orchestr8.cli.options.completion import complete_names
@@ -25,6 +26,7 @@ from orchestr8.util.terminal_text import program_output
 
 MAX_LOG_STREAMS = 20
 _POLL_SECONDS = 0.3
+_CONTAINER_OPTIONS = ("of", "container", "all_containers", "previous", "level", "deleted", "limit_bytes", "prefix")
 
 
 @click.command(
@@ -34,6 +36,7 @@ Examples:
   orchestr8 logs web-7d9f -f --tail 20        # Print the last 20 lines and follow
   orchestr8 logs web-7d9f -c init --previous  # Print the log from before the last restart
   orchestr8 logs app/shop                     # Print the logs of an application or Compose project
+  orchestr8 logs app/shop --requests -f       # Follow the HTTP requests for its sites
   orchestr8 logs deploy/web -f                # Follow all pods of a Deployment, including new ones
   orchestr8 logs deploy/web --grep timeout    # Search the logs on the nodes
   orchestr8 logs deploy/web --level warn      # Print only warnings and errors
@@ -66,6 +69,9 @@ Examples:
 @click.option("--grep", "match", metavar="TEXT", help="Print only lines that contain this text, ignoring case.")
 @click.option("--level", type=click.Choice(LEVELS), help="Print only lines with this log level or higher.")
 @click.option("--deleted", is_flag=True, help="Include deleted pods, whose logs are kept for 7 days by default.")
+@click.option("--requests", is_flag=True, help="Print the HTTP requests that the proxies got for the pods.")
+@click.option("--status", metavar="CODES", help="Print only requests with this status, such as 5xx or 401,403.")
+@click.option("--slower-than", metavar="TIME", help="Print only requests that took longer, such as 500ms or 2s.")
 @click.option("--ignore-errors", is_flag=True, help="Succeed even if some logs cannot be read.")
 @click.option("--since", metavar="TIME", help="Print only lines newer than this, such as 5m or 1h.")
 @click.option("--since-time", metavar="TIMESTAMP", help="Print only lines after this time: 2026-01-31T12:00:00Z.")
@@ -93,7 +99,7 @@ def logs(
     ignore_errors: bool,
     **options: Any,
 ) -> None:
-    """Print container logs."""
+    """Print container logs, or the HTTP requests of an application."""
     if (what is None) == (selector is None):
         raise BadRequest("specify exactly one of POD, KIND/NAME and -l LABELS")
     query = {
@@ -105,6 +111,11 @@ def logs(
         "timestamps": options["timestamps"],
         "limitBytes": options["limit_bytes"],
     }
+    if options["requests"]:
+        _print_requests(cluster, what, selector, query, ignore_errors=ignore_errors)
+        return
+    if options["status"] is not None or options["slower_than"] is not None:
+        raise click.UsageError("--status and --slower-than select requests: add --requests")
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
     deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
     choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
@@ -135,6 +146,27 @@ def logs(
     if len(named) > most:
         raise BadRequest(f"{len(named)} containers match, but the limit is {most}: narrow the selection with -l or -c")
     print_all(cluster, named, query, ignore_errors=ignore_errors)
+
+
+def _print_requests(
+    cluster: Cluster, what: str | None, selector: str | None, query: dict[str, Any], *, ignore_errors: bool
+) -> None:
+    context = click.get_current_context()
+    options = context.params
+    for each in context.command.params:
+        if each.name in _CONTAINER_OPTIONS and options[each.name]:
+            raise click.UsageError(f"{each.get_error_hint(context)} applies to container logs: remove it or --requests")
+    choice = _select_pods(cluster, what, selector, deleted=False)[0]
+    slower_than = options["slower_than"] and str(_parse_milliseconds(options["slower_than"]))
+    filters = {"status": options["status"], "slowerThanMilliseconds": slower_than, "match": options["match"]}
+    events = open_merged(cluster, {**query, **choice, **filters}, "/requests")
+    if (failed := print_requests(events, is_following=options["follow"])) and not ignore_errors:
+        raise SystemExit(failed[0].exit_code)
+
+
+def _parse_milliseconds(text: str) -> int:
+    number = text.removesuffix("ms")
+    return int(number) if number != text and number.isdecimal() else round(1000 * duration_seconds(text))
 
 
 def _is_application(cluster: Cluster, what: str) -> bool:

@@ -17,9 +17,9 @@ from orchestr8.util.terminal_text import program_output
 Event = dict[str, Any]
 
 
-def open_merged(cluster: Cluster, query: Mapping[str, Any]) -> Iterator[Event]:
+def open_merged(cluster: Cluster, query: Mapping[str, Any], subpath: str = "") -> Iterator[Event]:
     """Yield the events of the stream. If the master rejects the request, reading the first event raises."""
-    path = with_query(f"/orchestr8/v1/logs/namespaces/{cluster.namespace}", dict(query))
+    path = with_query(f"/orchestr8/v1/logs/namespaces/{cluster.namespace}{subpath}", dict(query))
     return map(json.loads, split_lines(cluster.api.stream(path)))
 
 

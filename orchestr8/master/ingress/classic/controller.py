@@ -37,6 +37,7 @@ from orchestr8.master.ingress.gateway.config_full_events import config_full_even
 from orchestr8.master.ingress.gateway.hosts import hosts, survey
 from orchestr8.master.ingress.gateway.inputs import changes_routes
 from orchestr8.master.ingress.proxy import frontends, node_stops, pods, rotation, secret
+from orchestr8.master.ingress.routes import check_token
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
@@ -147,6 +148,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     elif (
         (namespace == names.NAMESPACE and name in _GENERATED_NAMES)
         or (namespace, name) == (names.NAMESPACE, ROOT_CA)  # the proxies verify the masters with it
+        or change.key == check_token.SOURCE
         or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
         or (kind in ("EndpointSlice", "Secret", "Service") and _may_be_referenced(change, view))
         or _is_auth_input(change, view)

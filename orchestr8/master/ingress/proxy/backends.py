@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from orchestr8.master.ingress.proxy import connections, filters, forward_auth, hold, quoting
+from orchestr8.master.ingress.proxy import connections, filters, forward_auth, hold, quoting, request_log
 from orchestr8.master.ingress.proxy.files import Files, digest
 from orchestr8.master.ingress.proxy.filters import REQUEST, RESPONSE
 from orchestr8.master.ingress.routes.model import (
@@ -67,6 +67,7 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
         *_timeouts(rule.timeouts),
         *_lua_filters(rule, files),
         *lines,
+        *request_log.forwarding_lines(rule),
         *hold.hold_lines(rule.backends),  # last, so that a rejected request takes no place in the queue
         *_traffic_split_lines(rule, files, is_http=True),
     ]

@@ -5,26 +5,9 @@
 -- A second file gets a sample of the successful GETs, as lines of the form "UID HOST PATH".
 -- counting.py defines FILE, PAGES_FILE, TABLE and COLUMNS.
 
-local LOOK_MILLISECONDS = 200
-local SESSION_SECONDS = 24 * 3600
 local FILE_BYTES_MAX = 1024 * 1024 -- while no worker takes the file, counts wait in `pending`
 local REQUESTS, ERRORS, FIRST_BUCKET = 1, 2, 3
-local run = os.getenv("RUN") -- without signals, the supervisor gives each process a subdirectory
-local path = run:gsub("/process%-%d+$", "") .. "/" .. FILE
-
--- Lua has no access to a backend's description, except in the configuration file.
-local sites, uid_lines, section, backend_count = {}, {}, nil, 0
-for line in io.lines("haproxy.cfg") do
-    section = line:match("^backend (%S+)") or section
-    local site = line:match("^  description (%S+)$")
-    if site then
-        sites[section], backend_count = site, backend_count + 1
-    end
-    local namespace, uid = line:match("^# namespace (%S+) (%S+)$")
-    if namespace then
-        uid_lines[namespace] = "# " .. uid .. "\n"
-    end
-end
+local has_drained = false -- the process is stopping, and has no requests left
 local report_seconds = 2 + backend_count // 200 -- a report reads every backend, so many make it rarer
 
 local seen, pending = {}, {}
@@ -54,15 +37,12 @@ local function collect()
     end
 end
 
-local PATH_BYTES_MAX, PAGES_PER_REPORT, TOKEN_CHARS = 200, 20, 20
-local pages_path = path:sub(1, -#FILE - 1) .. PAGES_FILE
+local PATH_BYTES_MAX, PAGES_PER_REPORT = 200, 20
 local pages = {} -- for each site, a list of paths that is also a set
 
--- Links for a password reset or a private download have their secret in the path.
 local function may_hold_secret(page)
     for word in page:gmatch("[%w_-]+") do
-        local is_mixed = #word >= TOKEN_CHARS and word:find("%u") and word:find("%d")
-        if is_mixed or word:find(("%w"):rep(TOKEN_CHARS)) or word:find(("[%x-]"):rep(TOKEN_CHARS)) then
+        if is_token(word) then
             return true
         end
     end
@@ -77,28 +57,16 @@ core.register_action("sample_page", { "http-res" }, function(txn)
     end
 end)
 
--- Returns whether the lines were written.
-local function append(name, lines)
-    local file = #lines > 0 and io.open(name, "a")
-    if not file then
-        return false
-    end
-    file:setvbuf("no") -- a single write, which does not mix with those of another process
-    local is_written = file:seek("end") < FILE_BYTES_MAX and file:write(table.concat(lines))
-    file:close()
-    return is_written
-end
-
 local function report_pages()
     local taken, lines = pages, {}
     pages = {}
     for site, own in pairs(taken) do
         local namespace, host = site:match("^([^/]*)/([^/]*)")
-        for _, page in ipairs(uid_lines[namespace] and own or {}) do
-            lines[#lines + 1] = ("%s %s %s\n"):format(uid_lines[namespace]:match("# (%S+)"), host, page)
+        for _, page in ipairs(uids[namespace] and own or {}) do
+            lines[#lines + 1] = ("%s %s %s\n"):format(uids[namespace], host, page)
         end
     end
-    append(pages_path, lines)
+    append(PAGES_FILE, lines, FILE_BYTES_MAX)
 end
 
 local function report()
@@ -108,51 +76,38 @@ local function report()
         for column = 1, COLUMNS do
             row[column] = row[column] or 0
         end
-        local uid_line = uid_lines[site:match("^[^/]*")] or ""
+        local uid = uids[site:match("^[^/]*")]
+        local uid_line = uid and "# " .. uid .. "\n" or ""
         lines[#lines + 1] = ("%s%d %s %s\n"):format(uid_line, os.time(), site, table.concat(row, " "))
     end
-    if append(path, lines) then
+    if append(FILE, lines, FILE_BYTES_MAX) then
         pending = {}
     end
     report_pages()
 end
 
--- The supervisor's script for retiring a process without signals ends it with os.exit.
-local exit = os.exit
-os.exit = function(code)
-    pcall(report)
-    exit(code)
-end
+before_exit(report)
 
--- A session on its own admin socket keeps a stopping process alive until it has reported its last requests. Unlike a
--- connection to a frontend, it does not count in CurrConns.
-local function open_session()
-    local socket = core.tcp()
-    if socket:connect("unix@" .. run .. "/admin") then
-        socket:send(("prompt\nset timeout cli %d\n"):format(2 * SESSION_SECONDS))
-    end
-    return socket
-end
-
+-- The session keeps a stopping process alive until it has reported its last requests.
 core.register_task(function()
-    local socket = open_session()
-    local opened_at, reported_at, is_done = os.time(), os.time(), false
+    local socket = open_session("prompt")
+    local opened_at, reported_at = os.time(), os.time()
     repeat
         core.msleep(LOOK_MILLISECONDS)
         local info = core.get_info()
-        is_done = info.Stopping == 1 and info.CurrConns == 0
-        if info.Stopping == 0 and os.time() - opened_at > SESSION_SECONDS then
+        has_drained = info.Stopping == 1 and info.CurrConns == 0
+        if info.Stopping == 0 and (not socket or os.time() - opened_at > SESSION_SECONDS // 2) then
             local expiring = socket
-            socket, opened_at = open_session(), os.time()
-            expiring:close()
+            socket, opened_at = open_session("prompt"), os.time()
+            close(expiring)
         end
-        if is_done or math.abs(os.time() - reported_at) >= report_seconds then
+        if has_drained or math.abs(os.time() - reported_at) >= report_seconds then
             reported_at = os.time()
             local is_reported, why = pcall(report)
             if not is_reported then
                 core.Warning("cannot count requests: " .. tostring(why))
             end
         end
-    until is_done
-    socket:close()
+    until has_drained
+    close(socket)
 end)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 from orchestr8.api.network.site_traffic import (
     ANY_HOST,
@@ -21,7 +20,7 @@ from orchestr8.api.network.site_traffic import (
     CountedSite,
     parse_site,
 )
-from orchestr8.master.ingress.proxy.files import Files, section_text
+from orchestr8.master.ingress.proxy.files import Files, script_text, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes.model import Pairs, Rule
 
@@ -29,14 +28,12 @@ TIMED_PER_SECOND = 50  # of each backend
 SAMPLE_WEIGHT = 32  # beyond that, one of this many requests is timed
 _TABLE = "latency"
 _RESPONSE = "http-response"
-_SCRIPT = Path(__file__).with_name("counting.lua").read_text()
 TABLE = section_text(f"backend {_TABLE}", ["stick-table type string len 64 size 200k store http_req_cnt"])
 
 
-def global_lines(files: Files) -> list[str]:
-    """Return the lines that load the script once, instead of once for each thread."""
+def script_parts() -> list[str]:
     constants = f'local FILE, PAGES_FILE, TABLE, COLUMNS = "{PROXY_FILE}", "{PAGES_FILE}", "{_TABLE}", {COLUMNS}'
-    return [f"lua-load {files.file('lua', [constants, _SCRIPT])}"]
+    return [constants, script_text("counting.lua")]
 
 
 def namespace_lines(uids: Pairs) -> Iterator[str]:

@@ -24,6 +24,7 @@ from orchestr8.master.ingress.proxy import (
     node_stops,
     quoting,
     regex_budget,
+    request_log,
     server_names,
 )
 from orchestr8.master.ingress.proxy.files import Files, section_text
@@ -56,6 +57,7 @@ _PATH_LINES = (
     f"{REQUEST} set-var(txn.path) path,url_dec,regsub(//+,/,g) if odd",
     "acl unclear path -m reg '%00|%(?![0-9A-Fa-f]{2})'",
     r"acl unclear var(txn.path) -m reg '/\.\.?(/|$)'",
+    f"{request_log.SILENT} if odd unclear",
     filters.answer(400, " if odd unclear"),
 )
 
@@ -73,12 +75,12 @@ def port_sections(port: int, port_listeners: Sequence[Listener], routes: Routes,
         return
     if transport == "HTTP":
         lines = [*_challenges(routes.challenges), *node_stops.health_check_lines(routes, files)]
-        lines += _http_lines(sites, "http", public_port, trusted, files)
+        lines += _http_lines(sites, "http", public_port, routes, files)
         yield section_text(f"frontend http-{port}", [*_binds(port, "", trusted, files), *lines])
         return
     tls = server_names.bind_options(sites, listeners, files)
     is_served = tls and any(site.listener.protocol == "HTTPS" for site in sites)
-    https = list(_http_lines(sites, "https", public_port, trusted, files)) if is_served else []
+    https = list(_http_lines(sites, "https", public_port, routes, files)) if is_served else []
     if any(each.protocol == "TLS" for each in listeners.values()):
         yield from _sni_frontends(port, sites, tls, _binds(port, "", trusted, files), https, files)
     elif https:
@@ -112,9 +114,9 @@ def _challenges(challenges: Pairs) -> Iterator[str]:
 
 
 def _http_lines(
-    sites: Sequence[order.Site], scheme: str, public_port: int, trusted: TrustedProxies, files: Files
+    sites: Sequence[order.Site], scheme: str, public_port: int, routes: Routes, files: Files
 ) -> Iterator[str]:
-    yield from forwarding.request_lines(scheme, public_port, trusted, files)
+    yield from forwarding.request_lines(scheme, public_port, routes.trusted, files)
     yield from counting.frontend_lines(files)
     yield from _PATH_LINES
     yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
@@ -126,7 +128,7 @@ def _http_lines(
         site_matches, site_files = _site_matches(site.steps, listener.port, listener.protocol, listener.public_port)
         found.append(site_matches)
         files.update(site_files)
-    yield from matches.backend_lines(found, files)
+    yield from matches.backend_lines(found, files, request_log.frontend_lines(routes.check_token))
 
 
 @lru_cache(maxsize=CACHED)
@@ -160,7 +162,7 @@ def _backend(rule: Rule, match: Match, listener: Listener) -> tuple[str, Files]:
         lines = [*counting.backend_lines(rule), *backends.http_lines(rule, match, listener, files)]
     except quoting.InvalidProxyValue:
         files = Files()
-        return files.section("backend", [filters.answer(500)]), files
+        return files.section("backend", [*counting.backend_lines(rule), filters.answer(500)]), files
     name = files.section("backend", lines)
     no_replay.add_copies(name, lines, rule, files)
     return name, files

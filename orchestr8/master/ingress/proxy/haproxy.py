@@ -9,8 +9,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from orchestr8.master.ingress.proxy import backends, counting, filters, forward_auth, frontends, hold, matches, quoting
-from orchestr8.master.ingress.proxy.files import Files, section_text
+from orchestr8.master.ingress.proxy import (
+    backends,
+    counting,
+    filters,
+    forward_auth,
+    frontends,
+    hold,
+    matches,
+    quoting,
+    request_log,
+)
+from orchestr8.master.ingress.proxy.files import Files, script_text, section_text
 from orchestr8.master.ingress.routes.model import Listener, Routes
 
 MAIN_FILE = "haproxy.cfg"
@@ -26,7 +36,8 @@ _GLOBAL = (
     "ssl-default-bind-options ssl-min-ver TLSv1.2",
     "ssl-load-extra-files none",
     "httpclient.ssl.verify none",  # unused, and it would load the system CA certificates at every start
-    "log fd@3 format raw daemon",
+    "log fd@3 format raw daemon notice",
+    request_log.GLOBAL_LINE,
 )
 _BUFFERS = (f"tune.bufsize {HEADER_BYTES_MAX}",)
 _AUTH_BUFFERS = (
@@ -40,6 +51,7 @@ _DEFAULTS = (
     "log global",
     'log-format "%ci %HM %{+Q}HPO to %si:%sp failed: %ST %ts"',
     "option dontlog-normal",
+    "option log-separate-errors",  # raises the level of failures, so that they also reach the proxy's own output
     "option dontlognull",
     # an old process must not close an idle connection while a request may be in flight
     "option idle-close-on-response",
@@ -56,7 +68,6 @@ _DEFAULTS = (
     "timeout tunnel 24h",
     "timeout client-fin 30s",
 )
-_QUIET = f"{filters.REQUEST} set-log-level silent"
 
 
 def configuration(routes: Routes) -> dict[str, str]:
@@ -74,19 +85,21 @@ def configuration(routes: Routes) -> dict[str, str]:
     verifies_clients = any(listener.client_certificates is not None for listener in routes.listeners)
     rates = f"stick-table type string len 72 size 100k expire 1m store gpc0,gpc0_rate({filters.BURST_SECONDS}s)"
     scripts = [f"lua-load-per-thread {name}" for name in files.texts if name.endswith(".lua")]
-    scripts += counting.global_lines(files)
+    reporting = [script_text("reporting.lua"), *counting.script_parts(), *request_log.script_parts(files)]
+    scripts.append(f"lua-load {files.file('lua', reporting)}")  # once, instead of once for each thread
     scripts += hold.global_lines(files)
     has_auth = any(forward_auth.ACTION in text for text in files.sections.values())
     buffers = _AUTH_BUFFERS if has_auth else _BUFFERS
     sections = [
         section_text("global", (*_GLOBAL, *buffers, *scripts, *(_NO_SESSION_RESUMPTION if verifies_clients else ()))),
+        request_log.RING,
         section_text("defaults", (*_DEFAULTS, *hold.FRONTEND_DEFAULTS)),
         section_text("frontend idle", ['bind "unix@${RUN}/idle"']),  # HAProxy needs at least one frontend to start
         *served,
         *([f"# generation {routes.generation}\n"] if routes.generation else ()),
         section_text("defaults", _DEFAULTS),
         *([forward_auth.RELAY] if has_auth else ()),
-        section_text(f"backend {matches.UNMATCHED}", (_QUIET, filters.answer(404))),
+        section_text(f"backend {matches.UNMATCHED}", (request_log.SILENT, filters.answer(404))),
         section_text(f"backend {filters.RATES}", [rates]),
         *counting.namespace_lines(routes.namespace_uids),
         counting.TABLE,

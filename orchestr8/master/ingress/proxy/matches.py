@@ -7,7 +7,7 @@ become lines. Such a line takes the request if its conditions hold and it outran
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from orchestr8.master.ingress.proxy import backends, connections, no_replay, quoting, regex_budget
 from orchestr8.master.ingress.proxy.files import Files
@@ -144,7 +144,7 @@ class SiteMatches:
         self.diversions.append(([f"{_CHOSEN_RANK} eq {rank}", condition], f"{rank}:{backend}"))
 
 
-def backend_lines(sites: Sequence[SiteMatches], files: Files) -> Iterator[str]:
+def backend_lines(sites: Sequence[SiteMatches], files: Files, after_choice: Iterable[str]) -> Iterator[str]:
     """Yield the lines that select a request's backend. A site's number is its position in ``sites``."""
     entries = [f"{number}{key} {value}" for number, site in enumerate(sites) for key, value in site.paths.items()]
     lookup = f"var(txn.site),concat(,txn.path,{_END}),map_beg({files.file('map', entries)},{_LAST_RANK}:{UNMATCHED})"
@@ -160,6 +160,7 @@ def backend_lines(sites: Sequence[SiteMatches], files: Files) -> Iterator[str]:
             lines.append(f"{REQUEST} set-var(txn.to) str({value}) if {' '.join(names)}")
     yield from (f"acl {name} {condition}" for condition, name in acls.items())
     yield from lines
+    yield from after_choice
     yield from connections.FRONTEND_LINES
     yield from no_replay.frontend_lines(_CHOSEN_BACKEND)
     yield f"use_backend %[{_CHOSEN_BACKEND}]"

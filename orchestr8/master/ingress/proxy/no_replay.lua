@@ -28,6 +28,11 @@ end
 local function log_failure(txn, server)
     local path = txn.sf:capture_req_uri():gsub("^%a+://[^/]*", ""):gsub("%?.*", "")
     txn:Warning(('%s %s "%s" to %s failed: 502 SH'):format(txn.sf:src(), txn.sf:capture_req_method(), path, server))
+    -- HAProxy has discarded its own line for the request log. request_log.py has the format.
+    local now = txn.f:date(0, "us")
+    local route = ("- %s %s 5 -"):format(txn.f:be_name(), txn:get_var("txn.to"))
+    local outcome = ("%d %d 502 SH"):format(now // 1000, (now - txn:get_var("txn.started")) // 1000)
+    txn:Debug(("[request %s %s %s %s %s ]"):format(route, outcome, txn.f:unique_id(), txn.sf:capture_req_method(), path))
 end
 
 function NoReplay:end_analyze(txn, channel)

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from orchestr8.api.cluster.ingress_settings import READY_PATH, BalancerPhase
 from orchestr8.api.cluster.node import Node
-from orchestr8.master.ingress.proxy import filters, rotation
+from orchestr8.master.ingress.proxy import filters, request_log, rotation
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.util.addresses import parse_address
@@ -32,7 +32,7 @@ def health_check_lines(routes: Routes, files: Files) -> Iterator[str]:
     if routes.stopping is None:
         return
     is_check = f" if {{ path -m str {READY_PATH} }}"
+    yield f"{request_log.SILENT}{is_check}"
     if routes.stopping:
-        yield f"{filters.REQUEST} set-log-level silent{is_check}"
         yield filters.answer(503, f"{is_check} {{ fc_dst -m ip -f {files.file('list', routes.stopping)} }}")
     yield f"{filters.REQUEST} return status 200{is_check}"

@@ -18,6 +18,7 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.routes.check_token import check_token
 from orchestr8.master.ingress.routes.model import BackendTls, Listener, Routes, RuleBackend, TrustedProxies
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
@@ -50,6 +51,7 @@ def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
     return Routes(
         listeners=listeners,
         namespace_uids=tuple((each.name, each.uid) for each in namespaces),
+        check_token=check_token(view),
         challenges=tuple(sorted(challenges.data.items())) if challenges is not None else (),
         forbidden=(*_LOCAL_AND_SPECIAL_CIDRS, *sorted(own)),
         trusted=TrustedProxies(networks=settings.trusted_proxies, proxy_protocol=bool(settings.proxy_protocol)),

@@ -324,7 +324,8 @@ class Routes(_Part, frozen=True, kw_only=True):
     ``challenges`` holds ACME tokens and their responses, served on every HTTP port before any rule. ``forbidden`` lists
     CIDRs that external names must not resolve to. The health check for load balancers fails at the node addresses in
     ``stopping``, and does not exist if that is None. A new ``generation`` makes the proxy reload. The proxy reports
-    the requests of a namespace with its entry in ``namespace_uids``.
+    the requests of a namespace with its entry in ``namespace_uids``. It does not log a request that presents
+    ``check_token``.
     """
 
     listeners: tuple[Listener, ...] = ()
@@ -334,3 +335,4 @@ class Routes(_Part, frozen=True, kw_only=True):
     stopping: tuple[str, ...] | None = None
     generation: int = 0
     namespace_uids: Pairs = ()
+    check_token: str = ""

@@ -8,20 +8,16 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from msgspec.structs import replace
 
 from orchestr8.api.access.rbac import PolicyRule
-from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service
-from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.hosts import site_traffic
 from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks, failing_since
 from orchestr8.problems import FAILURE, WARNING
 from orchestr8.worker.agent.node.traffic_history import SiteCounts
-from tests.support.agent.world import pod
 from tests.support.ingress.traffic import counts, line
 from tests.support.logs.two_nodes import site, until
 from tests.support.metrics.endpoint import samples
@@ -40,12 +36,7 @@ async def _proxies(namespace: str = "kube-system"):
     async with site() as s:
         routes = {"traffic": functools.partial(site_traffic.answer, _no_rollouts)}
         s.api.handler = ApiHandler(dataclasses.replace(s.api.deps, routes=routes))
-        for node, world in s.worlds.items():
-            meta = ObjectMeta(name=node, namespace=namespace, uid=f"proxy-{node}", labels={PROXY_LABEL: "proxy"})
-            containers = (replace(pod().spec.containers[0], image=HAPROXY_IMAGE),)
-            proxy = replace(pod(), metadata=meta, spec=replace(pod().spec, node_name=node, containers=containers))
-            s.api.store.put(proxy)
-            world.cluster.put(proxy)
+        s.start_proxies(namespace)
         yield s
 
 
