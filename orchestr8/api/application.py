@@ -9,13 +9,26 @@ import msgspec
 
 from orchestr8.api.custom.object import CustomObject, with_content
 from orchestr8.api.meta import ObjectMeta, with_metadata
-from orchestr8.api.operation import GROUP, convert_or_default
+from orchestr8.api.operation import GROUP, SUCCEEDED, convert_or_default
 
 KIND, PLURAL = "Application", "applications"
 API_VERSION, STORED_KIND = f"{GROUP}/v1", f"{KIND}.{GROUP}"
 DEFINITION = f"{PLURAL}.{GROUP}"
 FINALIZER = f"{GROUP}/delete-objects"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
+STARTING = "Starting"  # the health while new pods are on their way, or planned work keeps them back
+UNHEALTHY_REASONS = (
+    (SITE_DOWN := "SiteDown"),
+    (CERTIFICATE_INVALID := "CertificateInvalid"),
+    (HIGH_ERROR_RATE := "HighErrorRate"),
+    (NOT_SERVED := "NotServed"),
+    (PODS_UNAVAILABLE := "PodsUnavailable"),
+    (DATABASE_UNAVAILABLE := "DatabaseUnavailable"),
+    (DATABASE_MISSING := "DatabaseMissing"),
+    (CLAIM_MISSING := "ClaimMissing"),
+    (VOLUME_FULL := "VolumeFull"),
+)
+READY = "Ready"
 NO_DATA, BACKED_UP, PARTLY_BACKED_UP, NOT_BACKED_UP = "no data", "backed up", "partly backed up", "not backed up"
 UPDATE_CAUSE = "automatic update of"  # starts the change cause of a release that a new digest has caused
 UPDATE_SECONDS_MAX = 365 * 86_400
@@ -159,6 +172,24 @@ class FollowedImage(_Fields, frozen=True):
     is_monitored: bool = False
 
 
+class SiteFailure(_Fields, frozen=True):
+    """``cause`` completes "the site HOST ...". ``is_partial`` means that some requests or proxies still succeed."""
+
+    host: str
+    reason: str
+    cause: str
+    is_partial: bool = False
+
+
+class ApplicationCondition(_Fields, frozen=True):
+    type: str
+    status: str
+    reason: str
+    message: str = ""
+    observed_generation: int = 0
+    last_transition_time: dt.datetime | None = None
+
+
 class ApplicationStatus(_Fields, frozen=True):
     """``workloads`` are written as deployment/NAME, with the main one first. ``claims`` include those of databases.
 
@@ -168,12 +199,18 @@ class ApplicationStatus(_Fields, frozen=True):
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``updater`` is the encrypted user as whom new digests are released.
     ``released_versions`` has digests of the images that releases have given each workload, newest first.
+    ``reason`` names the cause of ``health`` in one word, and holds ``since`` then. Only a problem has a ``remedy``.
     """
 
     observed_generation: int = 0
     urls: tuple[str, ...] = ()
     health: str = ""
+    reason: str = ""
     message: str = ""
+    remedy: str = ""
+    since: dt.datetime | None = None
+    conditions: tuple[ApplicationCondition, ...] = ()
+    site_failures: tuple[SiteFailure, ...] = ()
     version: str = ""
     current_release: ReleaseSummary | None = None
     last_good_release: ReleaseSummary | None = None
@@ -190,6 +227,10 @@ class ApplicationStatus(_Fields, frozen=True):
     held_for: str = ""
     kept_options: str = ""
     released_versions: dict[str, str] = {}
+
+    @property
+    def ready(self) -> ApplicationCondition | None:
+        return next((each for each in self.conditions if each.type == READY), None)
 
 
 class Application(msgspec.Struct, frozen=True):
@@ -218,6 +259,21 @@ class Application(msgspec.Struct, frozen=True):
 
     def with_status(self, status: ApplicationStatus) -> Application:
         return Application.of(with_content(self.obj, status=msgspec.json.decode(msgspec.json.encode(status))))
+
+    def with_readiness(self, now: dt.datetime) -> Application:
+        """Return the Application with the Ready condition that follows from its status and its generation."""
+        status, release = self.status, self.status.current_release
+        reason, message = status.reason or status.health, status.message
+        if self.obj.metadata.deletion_timestamp:
+            reason, message = "Deleting", ""
+        elif self.has_new_spec or status.health == RELEASING:
+            reason, message = RELEASING, ""
+        elif status.health == HEALTHY and status.held_for and release and release.phase != SUCCEEDED:
+            reason, message = "ReleaseFailed", f"an earlier spec is running, because of this failure: {release.message}"
+        value, old = str(reason == HEALTHY), status.ready
+        since = old.last_transition_time if old and old.status == value else now.replace(microsecond=0)
+        ready = ApplicationCondition(READY, value, reason, message, self.generation, since)
+        return self if ready == old else self.with_status(msgspec.structs.replace(status, conditions=(ready,)))
 
     def with_observed_spec(self, spec: ApplicationSpec) -> Application:
         """Return the Application with a spec that starts no release."""

@@ -22,6 +22,13 @@ REFUSES = "does not accept HTTPS connections"
 UNREACHABLE = "is unreachable"
 OLD_CERTIFICATE = "has not loaded the certificate yet"
 NO_RESPONSE = "gets no response from the application"
+NO_HANDSHAKE = "does not complete the TLS handshake"
+CLOSED = "closes the connection without a response"
+CERTIFICATE_PROBLEMS = (
+    (NO_CERTIFICATE := "has no usable certificate"),
+    (WRONG_CERTIFICATE := "has a certificate for another host name"),
+    (EXPIRED_CERTIFICATE := "has a certificate that has expired or is not valid yet"),
+)
 NEEDS_CLIENT_CERTIFICATE = 401
 ProxyResult = int | str
 

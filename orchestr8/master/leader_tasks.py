@@ -28,7 +28,6 @@ from orchestr8.master.controllers.network.kubernetes_service import maintain_kub
 from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
 from orchestr8.master.drain.maintenance import MAINTENANCE_JOBS
 from orchestr8.master.ingress.acme.issuer import run_issuer
-from orchestr8.master.ingress.outages import outage_jobs
 from orchestr8.master.migrations.runner import keep_migrated
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
@@ -55,6 +54,12 @@ def _application_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
     return application_jobs(deps)
 
 
+def _site_check_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
+    from orchestr8.master.applications.site_checks import site_check_jobs
+
+    return site_check_jobs(deps)
+
+
 JOB_SOURCES = (
     requested_operations(_import_operation_types),
     *STORAGE_JOBS,
@@ -62,7 +67,7 @@ JOB_SOURCES = (
     IMAGE_JOBS,
     MAINTENANCE_JOBS,
     JobSource("the edit of an application", _application_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
-    JobSource("the check of a site that is down", outage_jobs, subjects=(STORED_KIND,)),
+    JobSource("the checks of the sites", _site_check_jobs, subjects=(APPLICATION_KIND, STORED_KIND)),
 )
 
 

@@ -35,6 +35,7 @@ class SpaceRequest(msgspec.Struct, frozen=True, rename="camel"):
 
     size_bytes: _Bytes
     is_nearly_full: bool = False
+    is_full: bool = False
 
 
 class VolumeSpaceReport(msgspec.Struct, frozen=True):

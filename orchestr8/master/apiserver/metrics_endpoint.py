@@ -13,8 +13,10 @@ from pathlib import Path
 
 import trio
 
-from orchestr8.api import kinds
+from orchestr8.api import application, kinds
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import Application
+from orchestr8.api.operation import GROUP
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -22,6 +24,7 @@ from orchestr8.master.apiserver.discovery import version_info
 from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics import objects as object_metrics
+from orchestr8.master.state.application_members import all_applications
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 
@@ -47,6 +50,7 @@ class MetricsEndpoint:
         if request.query.flag("objects", leads):
             async with self._writing_objects:
                 parts += await self._object_series(request.identity)
+                parts.append(self._application_series(request.identity))
                 parts.append(await self._volume_series(request.identity, recent.problems.values()))
         else:
             parts.append(b"# The series kube_* come from the leader, and from any master with ?objects=true.\n")
@@ -96,6 +100,12 @@ class MetricsEndpoint:
                 await trio.lowlevel.checkpoint()
         return parts
 
+    def _application_series(self, identity: Identity) -> bytes:
+        view, series = self._deps.store.view(), Exposition("orchestr8")
+        if authorization.is_allowed(identity, Attributes("list", GROUP, application.PLURAL), view):
+            write_applications(series, all_applications(view))
+        return series.text()
+
     async def _volume_series(self, identity: Identity, problems: Iterable[Problem]) -> bytes:
         listing = Attributes("list", "", "persistentvolumeclaims")
         is_allowed = authorization.is_allowed(identity, listing, self._deps.store.view())
@@ -114,6 +124,17 @@ def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:
     series.describe(
         orchestr8_problems="Number of problems that `orchestr8 status` lists.",
         orchestr8_problem="Problems by reason and affected object.",
+    )
+
+
+def write_applications(series: Exposition, applications: Iterable[Application]) -> None:
+    for each in applications:
+        labels, status = {"namespace": each.obj.metadata.namespace, "application": each.obj.metadata.name}, each.status
+        series.add(labels, orchestr8_application_ready=int(status.ready is not None and status.ready.status == "True"))
+        series.add(labels | {"health": status.health, "reason": status.reason}, orchestr8_application_health=1)
+    series.describe(
+        orchestr8_application_health="The health that `orchestr8 get apps` shows, with its reason.",
+        orchestr8_application_ready="1 if the application's Ready condition is true.",
     )
 
 

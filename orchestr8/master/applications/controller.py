@@ -54,7 +54,7 @@ def _matters(change: Change) -> bool:
     if change.key.kind != OPERATION_KIND or change.before is None or change.after is None:
         return True
     before, after = (getattr(each.obj, "status", None) or {} for each in (change.before, change.after))
-    return any(before.get(each) != after.get(each) for each in ("phase", "outages", "changeCause"))
+    return any(before.get(each) != after.get(each) for each in ("phase", "outages", "changeCause", "uses"))
 
 
 def all_keys(view: View) -> Iterator[Key]:

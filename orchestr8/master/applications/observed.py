@@ -10,12 +10,11 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import (
     BACKED_UP,
-    DEGRADED,
     DOWN,
-    HEALTHY,
     NO_DATA,
     NOT_BACKED_UP,
     PARTLY_BACKED_UP,
+    PODS_UNAVAILABLE,
     RELEASING,
     STOPPED,
     Application,
@@ -25,23 +24,18 @@ from orchestr8.api.application import (
     UpdateOptions,
 )
 from orchestr8.api.encoding import codec
-from orchestr8.api.machinery.conditions import has_condition
-from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RELEASE, REWIND, SUCCEEDED, Operation
 from orchestr8.api.storage.backup_status import read_backup_status
-from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY, UnprotectedData
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
-from orchestr8.api.workloads.daemon_set import DaemonSet
-from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.calls import recorded_calls
 from orchestr8.applications.git_release import FollowRequest
-from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
+from orchestr8.applications.hosts import redirected_hosts
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.rehearsal_options import recorded_rehearsal
@@ -49,10 +43,10 @@ from orchestr8.applications.spec import container_spec, deployed_source, with_br
 from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
-from orchestr8.master.policy.host_names.records import read_records
+from orchestr8.master.applications.health import HealthJudge, Verdict, served_hosts, site_verdicts, title_of
 from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
-from orchestr8.master.state.application_members import ApplicationMembers, Workload, find_application
+from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.concealment import reveal
 from orchestr8.master.volume_rules.unprotected import unprotected_among
@@ -120,19 +114,26 @@ class ObservedApplication(ApplicationMembers):
             rehearse, paths = recorded_rehearsal(workloads)
             spec = replace(spec, rehearse=rehearse, rehearse_paths=paths, calls=recorded_calls(workloads))
         for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
-            spec = replace(spec, hosts=_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress))))
+            spec = replace(
+                spec, hosts=served_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress)))
+            )
         spec = replace(spec, updates=self.updates)
         return with_branch(spec, self.branch) if self.branch else spec
 
-    def status(self, app: Application) -> ApplicationStatus:
+    def status(self, app: Application, now: dt.datetime) -> ApplicationStatus:
         status = self._with_releases(app)
-        health, message = self._health(status)
+        verdict, hosts = self._health(status, now), {host for e in self.labelled(Ingress) for host in served_hosts(e)}
+        failures = (each for each in status.site_failures if each.host in hosts and verdict.health != STOPPED)
         waiting = (each.name for each in status.images if each.waiting and app.spec.updates.every_seconds)
         return replace(
             status,
             urls=tuple(dict.fromkeys(self._urls())),
-            health=health,
-            message=message,
+            health=verdict.health,
+            reason=verdict.reason,
+            message=verdict.message,
+            remedy=verdict.remedy,
+            since=status.since if verdict.reason == status.reason else now.replace(microsecond=0),
+            site_failures=tuple(failures),
             version=status.version
             if not self.workloads or (status.version and self._may_run_earlier_version())
             else self._version(),
@@ -140,7 +141,7 @@ class ObservedApplication(ApplicationMembers):
             last_backup=self._last_backup(),
             data=self._data_state(),
             unprotected=tuple(each.describe() for each in self._unprotected),
-            workloads=tuple(map(_title, (*self.workloads, *self.followers))),
+            workloads=tuple(map(title_of, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),
             databases=tuple(each.metadata.name for each in self.databases),
         )
@@ -193,55 +194,29 @@ class ObservedApplication(ApplicationMembers):
                 current = replace(current, phase=FAILED, message=self.source.status.error)
         return replace(app.status, current_release=current, last_good_release=good)
 
-    def _health(self, status: ApplicationStatus) -> tuple[str, str]:
+    def _health(self, status: ApplicationStatus, now: dt.datetime) -> Verdict:
         """A failed release that was undone leaves the application healthy, so only the message names it."""
         current, note = status.current_release, self.source.status.error if self.source else ""
         if self.unfinished or (self.awaits_commit and not note):
-            return RELEASING, ""
+            failing = next(site_verdicts(self, status.site_failures), Verdict(RELEASING, RELEASING))
+            return failing._replace(health=RELEASING)
         if current and current.phase == FAILED:
             note = note or f"the last release failed: {current.message}"
+        if not self.workloads and not status.version:  # the release has reported its failure
+            return Verdict(DOWN, "NotReleased", note or "no release has created it")
         if not self.workloads:
-            return DOWN, "its workloads were deleted" if status.version else note or "no release has created it"
-        counts = [_pod_counts(each) for each in self.workloads if not isinstance(each, Job)]
-        if counts and not any(wanted for _, wanted in counts):
-            return STOPPED, note
-        return min(self._problems(), key=lambda each: each[0] != DOWN, default=(HEALTHY, note))
-
-    def _problems(self) -> Iterator[tuple[str, str]]:
-        for name in self.boundary.claims:
-            claim = self.view.get(PersistentVolumeClaim, self.namespace, name)
-            if claim is None or claim.metadata.deletion_timestamp:
-                yield (
-                    DEGRADED if claim or _pod_counts(self.workloads[0])[0] else DOWN,
-                    f"its claim was deleted. To keep the data: orchestr8 revert pvc/{name} -n {self.namespace}",
-                )
-        workers = [each for each in self.followers if isinstance(each, Deployment)]
-        everything: list[Workload] = [*self.workloads, *workers, *self.databases]
-        for each in everything:
-            (ready, wanted), is_main = _pod_counts(each), each is self.workloads[0]
-            if ready < wanted or (not wanted and (is_main or each in self.databases)):
-                state = "has failed" if isinstance(each, Job) else f"has {ready} of {wanted} pods available"
-                yield DOWN if is_main and not ready else DEGRADED, f"{_title(each)} {state}"
-            elif isinstance(each, Deployment) and each.status.unavailable_replicas:
-                yield DEGRADED, f"{_title(each)} has new pods that are not available"
-        outages, owners = [outage for e in self._operations for outage in e.status.outages], read_records(self.view)
-        for ingress in self.labelled(Ingress):
-            hosts = _hosts(ingress)
-            yield from ((DOWN, f"{each.host} is down: {each.cause}") for each in outages if each.host in hosts)
-            if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
-                yield DOWN, f"no proxy serves {_title(ingress)}"
-            for host in hosts:
-                if (owner := owners.get(host)) and owner.namespace != self.namespace and not owner.shared:
-                    yield DOWN if host == hosts[0] else DEGRADED, f"{host} belongs to another namespace"
-            for path in (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths):
-                if (service := path.backend.service) and not self.view.get(Service, self.namespace, service.name):
-                    yield DOWN, f"service/{service.name} does not exist"
+            remedy = f"orchestr8 delete app {self.name} -n {self.namespace}  # or deploy it again"
+            return Verdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
+        verdict = HealthJudge(self, status, self._operations, now).verdict()
+        return verdict._replace(message=verdict.message or note)
 
     def _urls(self) -> Iterator[str]:
         ports = cluster_settings(self.view).spec.ingress
         for ingress in self.labelled(Ingress):
             scheme, port = ("https", ports.https_port) if ingress.spec.tls else ("http", ports.http_port)
-            yield from (f"{scheme}://{host}{'' if port in (None, 80, 443) else f':{port}'}" for host in _hosts(ingress))
+            yield from (
+                f"{scheme}://{host}{'' if port in (None, 80, 443) else f':{port}'}" for host in served_hosts(ingress)
+            )
 
     @cached_property
     def _unprotected(self) -> list[UnprotectedData]:
@@ -263,21 +238,3 @@ class ObservedApplication(ApplicationMembers):
         if self._unprotected:
             return PARTLY_BACKED_UP if self._backup_times else NOT_BACKED_UP
         return BACKED_UP if self._backup_times else NO_DATA
-
-
-def _pod_counts(workload: Workload) -> tuple[int, int]:
-    """Return the available and the desired number."""
-    if isinstance(workload, Job):
-        return int(not has_condition(workload, "Failed")), 1
-    if isinstance(workload, DaemonSet):
-        return workload.status.number_available or 0, workload.status.desired_number_scheduled or 0
-    return workload.status.available_replicas or 0, workload.spec.replicas or 0
-
-
-def _hosts(ingress: Ingress) -> tuple[str, ...]:
-    document = codec.to_builtins(ingress)
-    return tuple(each for each in ingress_hosts(document) if each not in redirected_hosts(document))
-
-
-def _title(obj: Object) -> str:
-    return f"{type(obj).__name__.lower()}/{obj.metadata.name}"

@@ -5,10 +5,12 @@ It writes only Applications, so it can neither restart nor resurrect anything. S
 
 from __future__ import annotations
 
+import datetime as dt
+
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.application import DEFINITION, RELEASING, Application
+from orchestr8.api.application import DEFINITION, HEALTHY, RELEASING, STOPPED, Application
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import SUCCEEDED
@@ -24,6 +26,7 @@ from orchestr8.store.plan import NOTHING, Create, Plan, Remove, UpdateStatus
 from orchestr8.store.view import View
 
 HELD_FOR_RELEASE = "release"  # in ``status.held_for``
+_REVIEW_AFTER = dt.timedelta(seconds=5)
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
@@ -32,14 +35,19 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         if not (seen.workloads or seen.source) or not is_defined(view) or syntax.label(key.name):
             return NOTHING
         new = Application.new(ObjectMeta(name=key.name, namespace=key.namespace))
-        return Plan((Create(reconciled(new, seen).obj),))
+        return Plan((Create(reconciled(new, seen, now.wall).obj),))
     if app.obj.metadata.deletion_timestamp:
-        return NOTHING
+        leaving = app.with_readiness(now.wall).obj
+        return NOTHING if leaving == app.obj else Plan((UpdateStatus(leaving),))
     is_left = seen.workloads or seen.source or seen.unfinished or seen.followers or seen.labelled(Ingress)
     if app.status.version and not is_left and not app.has_new_spec:
         return Plan((Remove(app.obj),))
-    changed = with_metadata(reconciled(app, seen).obj, generation=app.generation)  # the transaction increments it
-    return NOTHING if changed == app.obj else Plan((UpdateStatus(changed),))
+    result = reconciled(app, seen, now.wall).with_readiness(now.wall)
+    changed = with_metadata(result.obj, generation=app.generation)  # the transaction increments it
+    # Pods and their events are not watched, because a change of health starts with the status of a workload.
+    is_settled = result.status.health in (HEALTHY, STOPPED, RELEASING) or not seen.workloads
+    wake_at = None if is_settled else now.wall + _REVIEW_AFTER
+    return Plan(() if changed == app.obj else (UpdateStatus(changed),), wake_at=wake_at)
 
 
 def is_defined(view: View) -> bool:
@@ -47,9 +55,9 @@ def is_defined(view: View) -> bool:
     return stored is not None and not stored.obj.metadata.deletion_timestamp
 
 
-def reconciled(app: Application, seen: ObservedApplication) -> Application:
+def reconciled(app: Application, seen: ObservedApplication, now: dt.datetime) -> Application:
     """Return the Application with its present status, and with the spec of its objects unless a release decides it."""
-    status, live = seen.status(app), seen.spec
+    status, live = seen.status(app, now), seen.spec
     if seen.workloads and not seen.unfinished:
         status = replace(status, kept_options="")
     if app.has_new_spec or not (seen.workloads or seen.source):

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.application import DEGRADED, DOWN
+from orchestr8.api.application import DEGRADED, DOWN, SITE_DOWN, STARTING
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object
@@ -24,13 +24,13 @@ from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
-from orchestr8.applications.objects import APPLICATION_LABEL, DATABASE_URL
-from orchestr8.master.state.application_members import find_application
+from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.master.state.application_members import find_application, used_databases
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
 from orchestr8.master.status.problems.owners import owner_chain
-from orchestr8.master.status.problems.releases import SITE_DOWN, STOPPED_BY_RELEASE, stopped_applications
+from orchestr8.master.status.problems.releases import STOPPED_BY_RELEASE, stopped_applications
 from orchestr8.master.storage.health.deleted_claims import CLAIM_DELETED, CLAIM_TERMINATING
 from orchestr8.master.storage.health.failover import FAILOVER_REASONS, protected_claims
 from orchestr8.master.storage.health.replication import pod_replication_warnings
@@ -69,7 +69,7 @@ def explain_application(
     stopped = {each.hurts: each for each in stopped_applications(view, now, obj.metadata.namespace)}
     found = _Findings(subjects={_subject(obj)}, stopped=stopped)
     if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
-        reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED) else ""
+        reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED, STARTING) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
         for image in (each for each in app.status.images if each.waiting and app.spec.updates.every_seconds):
             state = "is waiting for its minimum age, the maintenance window or another operation"
@@ -182,13 +182,8 @@ def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
 
 def _describe_databases(view: View, namespace: str, pods: Iterable[Pod]) -> Iterator[str]:
     """Name the pods' databases that do not serve. A pod often stays ready without its database."""
-    sources = (each.value_from for pod in pods for container in pod.spec.containers for each in container.env)
-    keys = (each.secret_key_ref for each in sources if each is not None)
-    for name in sorted({each.name or "" for each in keys if each and each.key == DATABASE_URL and not each.optional}):
-        secret = view.stored("Secret", namespace, name)
+    for name in used_databases(view, namespace, (pod.spec for pod in pods)):
         server = view.get(Deployment, namespace, name)
-        if secret is not None and DATABASE_LABEL not in secret.obj.metadata.labels:
-            continue
         if server is None:
             yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
             yield f"next:  orchestr8 database create ENGINE {name} -n {namespace} --deleted-data restore"

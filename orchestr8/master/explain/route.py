@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.application import PLURAL, STORED_KIND
+from orchestr8.api.application import PLURAL, SITE_DOWN, STORED_KIND
 from orchestr8.api.meta import Object
 from orchestr8.api.operation import GROUP
 from orchestr8.api.pods.pod import Pod
@@ -36,8 +36,9 @@ from orchestr8.master.scheduler import explain
 from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.status import problems_route
+from orchestr8.master.status.problems.applications import is_health_problem, with_application_health
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
-from orchestr8.master.status.problems.releases import SITE_DOWN, down_sites
+from orchestr8.master.status.problems.releases import down_sites
 from orchestr8.master.storage.health.availability import pod_data_problem
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.health.deleted_claims import deletion_problem, missing_claims
@@ -147,8 +148,9 @@ async def _why_application(deps: FeatureDeps, call: Call) -> Response:
 
 async def _known_problems(deps: FeatureDeps, call: Call, has_path: bool) -> list[Problem]:
     """Return the namespace's problems that the caller may see. The cluster's list may lag behind a release."""
-    listed = [each for each in (await deps.recent_status_fn()).problems.values() if each.reason != SITE_DOWN]
-    listed += down_sites(deps.store.view(), deps.clock.now())
+    recent, view = (await deps.recent_status_fn()).problems.values(), deps.store.view()
+    listed = [each for each in recent if each.reason != SITE_DOWN and not is_health_problem(each)]
+    listed = with_application_health(view, [*listed, *down_sites(view, deps.clock.now())])
     in_namespace, may = (each for each in listed if each.subject.namespace == call.rest[0]), cache(call.may)
     return [each for each in in_namespace if has_path or problems_route.is_visible(each, may)]
 

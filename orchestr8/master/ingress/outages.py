@@ -1,43 +1,23 @@
-"""Watch the sites that an operation has left down, and remove each record from its Operation once the site answers."""
+"""Remove the records of a site's outage once it answers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from functools import partial
 
-import trio
+from msgspec.structs import replace
 
 from orchestr8.api.operation import Operation
-from orchestr8.applications.site_check import is_answer
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.ingress.site_probe import probe_site
 from orchestr8.master.operations.objects import status_step
-from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
-from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.application_members import all_applications
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.store.view import View
-
-_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 5.0, 60.0
-_PAUSE_GROWTH = 1.05  # an application may send an email for each error
-
-
-def outage_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
-    sites = ((each.namespace, down.host) for each in operations_in(deps.store.view()) for down in each.status.outages)
-    for namespace, host in dict.fromkeys(sites):
-        yield LeaderJob((namespace, host), partial(_watch, deps, namespace, host), namespace)
-
-
-async def _watch(deps: FeatureDeps, namespace: str, host: str, job: StartedJob) -> None:
-    seconds = _FIRST_PAUSE_SECONDS
-    while (result := await probe_site(deps, namespace, host)) is not None and not is_answer(result):
-        await trio.sleep(seconds)
-        seconds = min(seconds * _PAUSE_GROWTH, _LONGEST_PAUSE_SECONDS)
-    await end_outage(deps, namespace, host)
 
 
 async def end_outage(deps: FeatureDeps, namespace: str, host: str, keep: Operation | None = None) -> None:
-    """Remove the records of a site's outage, except from the operation ``keep``."""
+    """Remove the outage from the operations, except from ``keep``. Without that one, the failed checks go too."""
 
     def remove(view: View) -> TransactionStep | None:
         for each in operations_in(view, namespace):
@@ -46,5 +26,16 @@ async def end_outage(deps: FeatureDeps, namespace: str, host: str, keep: Operati
                 return status_step(view, each, deps.clock.now(), outages=others)
         return None
 
+    if keep is None:
+        await propose_steps(deps, partial(_forget_failures, namespace, host))
     while remove(deps.store.view()) is not None:
         await propose_steps(deps, remove)
+
+
+def _forget_failures(namespace: str, host: str, view: View) -> TransactionStep | None:
+    for app in (each for each in all_applications(view) if each.obj.metadata.namespace == namespace):
+        others = tuple(each for each in app.status.site_failures if each.host != host)
+        if others != app.status.site_failures:
+            changed = app.with_status(replace(app.status, site_failures=others))
+            return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
+    return None

@@ -5,15 +5,19 @@ A master may be unable to reach a node's ports, so each request is tunnelled thr
 
 from __future__ import annotations
 
+import datetime as dt
 import re
 import ssl
+from collections.abc import Callable
+from functools import cache, partial
 from urllib.parse import urlsplit
 
 import trio
 
-from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
+from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.pod import Pod
-from orchestr8.applications import site_check
+from orchestr8.applications import site_check, site_health
 from orchestr8.applications.site_check import ProxyResult
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -24,12 +28,16 @@ from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_state import is_active
+from orchestr8.pki.ca import certificate_from_pem
+from orchestr8.pki.user_certificates import host_names
 from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
+from orchestr8.store.view import View
 from orchestr8.util.addresses import parse_address, parse_network
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _STATUS_BYTES = len("HTTP/1.1 200")
 _PROXIES_TRIED = 3
+_DEFAULT_PORTS = {"http": HTTP_PORT, "https": HTTPS_PORT}
 
 
 async def probe_site(deps: FeatureDeps, namespace: str, host: str) -> ProxyResult | None:
@@ -39,8 +47,7 @@ async def probe_site(deps: FeatureDeps, namespace: str, host: str) -> ProxyResul
     report = host_report(view, namespace, host, deps.clock.now())
     if not report.issuer:
         return None
-    pods = proxies(view, node_proxies(cluster_settings(view).spec.ingress))
-    for proxy in [each for each in pods if each.is_ready and is_active(each)][:_PROXIES_TRIED]:
+    for proxy in serving_proxies(view)[:_PROXIES_TRIED]:
         result = await request_site(deps, proxy, report.url, report.certificate)
         if isinstance(result, int) or result == site_check.NO_RESPONSE:
             return result
@@ -48,31 +55,92 @@ async def probe_site(deps: FeatureDeps, namespace: str, host: str) -> ProxyResul
 
 
 async def request_site(deps: FeatureDeps, proxy: Pod, address: str, certificate: str) -> ProxyResult:
-    url = urlsplit(address)
-    params = ForwardParams(proxy.metadata.uid, url.port or HTTPS_PORT, proxy.status.pod_ip)
-    # The leader may not trust the issuer, so the certificate is compared with the expected one instead.
+    """The leader may not trust the issuer, so the proxy's certificate is compared with the expected one instead."""
+    expected = ssl.PEM_cert_to_DER_cert(certificate)
+
+    def compare(presented: bytes) -> str:
+        return "" if presented == expected else site_check.OLD_CERTIFICATE
+
+    result = await _request(deps, proxy, address, compare, site_check.RESPONSE_SECONDS)
+    if result in (site_check.NO_HANDSHAKE, site_check.NO_CERTIFICATE):
+        return site_check.OLD_CERTIFICATE
+    return site_check.NO_RESPONSE if result == site_check.CLOSED else result
+
+
+async def check_site(deps: FeatureDeps, proxy: Pod, host: str, *, has_tls: bool) -> ProxyResult:
+    """Request a site as a browser would, except that any issuer is accepted."""
+    settings = cluster_settings(deps.store.view()).spec.ingress
+    scheme, port = ("https", settings.https_port) if has_tls else ("http", settings.http_port)
+    address = f"{scheme}://{host}" + ("" if port in (None, _DEFAULT_PORTS[scheme]) else f":{port}")
+    verify = partial(_certificate_problem, host, deps.clock.now())
+    return await _request(deps, proxy, address, verify, site_health.TIMEOUT_SECONDS)
+
+
+def serving_proxies(view: View) -> list[Pod]:
+    """Return the ready proxies. Those of cordoned nodes may be about to stop, so they count only without others."""
+    return view.derived(frozenset({"ClusterSettings", "Node", "Pod"}), _serving_proxies)
+
+
+def _serving_proxies(view: View) -> list[Pod]:
+    pods = proxies(view, node_proxies(cluster_settings(view).spec.ingress))
+    ready = [each for each in pods if each.is_ready and is_active(each)]
+    cordoned = {each.metadata.name for each in view.list(Node) if each.spec.unschedulable}
+    return [each for each in ready if each.spec.node_name not in cordoned] or ready
+
+
+def _certificate_problem(host: str, now: dt.datetime, presented: bytes) -> str:
+    names, not_before, not_after = _read_certificate(presented)
+    if {host, f"*.{host.partition('.')[2]}"}.isdisjoint(names):
+        return site_check.WRONG_CERTIFICATE
+    return "" if not_before <= now <= not_after else site_check.EXPIRED_CERTIFICATE
+
+
+def _read_certificate(der: bytes) -> tuple[tuple[str, ...], dt.datetime, dt.datetime]:
+    pem = ssl.DER_cert_to_PEM_cert(der)
+    certificate = certificate_from_pem(pem.encode())
+    return host_names(pem), certificate.not_valid_before_utc, certificate.not_valid_after_utc
+
+
+@cache
+def _client_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    problem, response = site_check.UNREACHABLE, b""
+    return context
+
+
+async def _request(
+    deps: FeatureDeps, proxy: Pod, address: str, verify: Callable[[bytes], str], timeout_seconds: float
+) -> ProxyResult:
+    """``verify`` returns the problem of the proxy's certificate, or ""."""
+    url = urlsplit(address)
+    params = ForwardParams(proxy.metadata.uid, url.port or _DEFAULT_PORTS[url.scheme], proxy.status.pod_ip)
+    on_timeout, on_close, response = site_check.UNREACHABLE, site_check.UNREACHABLE, b""
     try:
-        with trio.fail_after(site_check.RESPONSE_SECONDS):
+        with trio.fail_after(timeout_seconds):
             async with POD_PORT_FORWARD.open_on(deps.sessions, proxy.spec.node_name or "", params) as tunnel:
-                problem = site_check.OLD_CERTIFICATE
                 if _expects_proxy_header(deps, proxy.status.pod_ip or "127.0.0.1"):
                     await tunnel.send(b"PROXY UNKNOWN\r\n")
-                stream = trio.SSLStream(PodStream(tunnel), context, server_hostname=url.hostname)
-                await stream.do_handshake()
-                if stream.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(certificate):
-                    return problem
-                problem = site_check.NO_RESPONSE
+                stream: trio.abc.Stream = PodStream(tunnel)
+                if url.scheme == "https":
+                    on_timeout, on_close = site_check.NO_HANDSHAKE, site_check.NO_CERTIFICATE
+                    stream = secured = trio.SSLStream(stream, _client_context(), server_hostname=url.hostname)
+                    await secured.do_handshake()
+                    if problem := verify(secured.getpeercert(binary_form=True) or b""):
+                        return problem
+                on_timeout, on_close = site_check.NO_RESPONSE, site_check.CLOSED
                 await stream.send_all(f"GET / HTTP/1.1\r\nHost: {url.netloc}\r\nUser-Agent: orchestr8\r\n\r\n".encode())
                 while len(response) < _STATUS_BYTES and (data := await stream.receive_some()):
                     response += data
-    except (Orchestr8Error, trio.BrokenResourceError, trio.TooSlowError) as error:
+    except trio.TooSlowError:
+        return on_timeout
+    except (Orchestr8Error, trio.BrokenResourceError) as error:
         if "CERTIFICATE_REQUIRED" in str(error.__cause__):
             return site_check.NEEDS_CLIENT_CERTIFICATE
-        return site_check.REFUSES if "inside the pod" in str(error) else problem
-    return int(match[1]) if (match := _STATUS_LINE.match(response)) else problem
+        if "inside the pod" in str(error):
+            return site_check.REFUSES
+        is_lost = isinstance(error, Orchestr8Error) and "reset the connection" not in str(error)
+        return site_check.UNREACHABLE if is_lost else on_close
+    return int(match[1]) if (match := _STATUS_LINE.match(response)) else on_close
 
 
 def _expects_proxy_header(deps: FeatureDeps, node_address: str) -> bool:

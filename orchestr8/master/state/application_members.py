@@ -16,6 +16,7 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.policy import NetworkPolicy
 from orchestr8.api.network.service import Service
+from orchestr8.api.pods.pod import PodSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
@@ -25,7 +26,7 @@ from orchestr8.applications.clone import ISSUED_MARKS
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.names import PROJECT_LABEL
-from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL, DATABASE_URL
 from orchestr8.compose.objects import SERVICE_LABEL, ingress_name
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.store.view import View
@@ -37,6 +38,23 @@ Workload = Deployment | DaemonSet | Job
 def find_application(view: View, namespace: str, name: str) -> Application | None:
     stored = view.stored(STORED_KIND, namespace, name)
     return Application.of(stored.obj) if stored is not None and isinstance(stored.obj, CustomObject) else None
+
+
+def all_applications(view: View) -> list[Application]:
+    return view.derived(frozenset({STORED_KIND}), _applications)
+
+
+def _applications(view: View) -> list[Application]:
+    return [Application.of(each.obj) for each in view.stored_list(STORED_KIND) if isinstance(each.obj, CustomObject)]
+
+
+def used_databases(view: View, namespace: str, pods: Iterable[PodSpec]) -> list[str]:
+    """Return the managed databases whose URL the pods get, including those that were deleted with their Secret."""
+    sources = (each.value_from for pod in pods for container in pod.containers for each in container.env)
+    keys = (each.secret_key_ref for each in sources if each is not None)
+    names = sorted({each.name or "" for each in keys if each and each.key == DATABASE_URL and not each.optional})
+    secrets = {name: view.stored("Secret", namespace, name) for name in names}
+    return [name for name, each in secrets.items() if each is None or DATABASE_LABEL in each.obj.metadata.labels]
 
 
 class ApplicationMembers:

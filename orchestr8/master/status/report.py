@@ -24,6 +24,7 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers.network.overlay_mode import network_status
 from orchestr8.master.state import cluster_settings as settings
+from orchestr8.master.state.node_absence import is_silent
 from orchestr8.master.status import store_health
 from orchestr8.master.status.problems.absent_hosts import with_host_advice
 from orchestr8.master.status.problems.listing import state_problems
@@ -96,7 +97,7 @@ def cluster_status(
         "upgrade": upgrade and record.as_json(upgrade),
         "nodes": nodes,
         "network": _network_json(cluster_settings, stored_nodes),
-        "pods": view.derived(frozenset({"Pod"}), _phases),
+        "pods": view.derived(frozenset({"Node", "Pod"}), _phases),
         "volumeBackups": backup_coverage(view, now),
         "nodesLackingDrbd": nodes_lacking_drbd(view),
         "store": store_health.status_json(raft),
@@ -107,7 +108,13 @@ def cluster_status(
 
 
 def _phases(view: View) -> dict[str, int]:
-    return dict(sorted(Counter(pod.status.phase or "Pending" for pod in view.list(Pod)).items()))
+    """A pod on a silent host keeps its last phase, but nobody knows whether it runs."""
+    silent = {node.metadata.name for node in view.list(Node) if is_silent(node)}
+    phases = (
+        "Unknown" if pod.spec.node_name in silent and not pod.has_finished else pod.status.phase or "Pending"
+        for pod in view.list(Pod)
+    )
+    return dict(sorted(Counter(phases).items()))
 
 
 def master_list(raft: RaftStatus, members: Members, progress: Replication) -> dict[str, Any]:

@@ -151,11 +151,12 @@ function overviewTab(app) {
 }
 
 function summaryOf(app, revisions) {
-  const { message, urls = [], version, currentRelease, lastGoodRelease } = app.status;
+  const { message, remedy, urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const { tone, word } = healthOf(app);
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
   return facts([
     ["Health", h("div", { class: "row" }, status(tone, word), message)],
+    ["Next", remedy && h("code", remedy)],
     ["URL", lines(urls.map(urlLink))],
     ["Version", version && h("span", { class: "mono" }, version)],
     ["Source", sourceOf(app)],

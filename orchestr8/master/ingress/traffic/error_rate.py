@@ -1,4 +1,4 @@
-"""Report the Services whose sites respond with many errors.
+"""Report the Services outside any application whose sites respond with many errors.
 
 The verdict is computed from the nodes' history alone, so all masters agree on it, and a new leader needs no state.
 """
@@ -12,8 +12,10 @@ import trio
 
 from orchestr8.api.network.service import Service
 from orchestr8.api.network.site_traffic import ERRORS, REQUESTS, add_rows
+from orchestr8.applications.boundary import application_of
 from orchestr8.master.ingress.traffic.gathering import GatheredTraffic, gather_traffic, proxy_nodes, sites_params
 from orchestr8.master.policy.host_names.approvals import namespace_uid
+from orchestr8.master.state.application_members import find_application
 from orchestr8.problems import Problem, affected_object
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.view import View
@@ -78,7 +80,7 @@ def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Pr
         for name in site.service_names if errors else ():
             earlier = known_since.get(affected_object("service", site.namespace, name))
             minute = failing_since(rows, points, was_failing=earlier is not None)
-            if minute is not None and view.get(Service, site.namespace, name) is not None:
+            if minute is not None and _is_plain_service(view, site.namespace, name):
                 since = earlier or dt.datetime.fromtimestamp(60 * (start_minute + minute), dt.UTC)
                 found = (_is_down(rows, points), errors, max(requests, errors), site.host, since)
                 worst[site.namespace, name] = max(found, worst.get((site.namespace, name), found))
@@ -92,6 +94,13 @@ def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Pr
             since=since,
         )
         yield problem.as_outage() if is_down else problem
+
+
+def _is_plain_service(view: View, namespace: str, name: str) -> bool:
+    """The errors of an application are part of its health."""
+    service = view.get(Service, namespace, name)
+    app = service and find_application(view, namespace, application_of(service.metadata.labels))
+    return service is not None and not (app and app.status.urls)
 
 
 class ErrorRateChecks:

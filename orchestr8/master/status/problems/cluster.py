@@ -65,7 +65,7 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
     listed = (
         (pod, problem)
         for pod, problem in found
-        if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and _is_past_grace_period(problem, now)
+        if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and is_past_grace_period(problem, now)
     )
     merged = _group_by_workload(view, listed, now)
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
@@ -102,7 +102,7 @@ def _is_healthy(pod: Pod) -> bool:
     return pod.is_ready and not any(each.restart_count for each in pod.status.container_statuses)
 
 
-def _is_past_grace_period(problem: Problem, now: dt.datetime) -> bool:
+def is_past_grace_period(problem: Problem, now: dt.datetime) -> bool:
     grace_seconds = _PROBE_GRACE_SECONDS if problem.reason == "Unhealthy" else _GRACE_SECONDS
     return (now - past_time(problem.since, now)).total_seconds() >= grace_seconds
 

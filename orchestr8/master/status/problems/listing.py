@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 from orchestr8.master.clones.record import all_copies
 from orchestr8.master.status.problems import (
+    applications,
     builds,
     cluster,
     dns01,
@@ -77,7 +78,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
 
 
 def state_problems(view: View, now: dt.datetime) -> list[Problem]:
-    found = [problem for find in _FINDERS for problem in find(view, now)]
+    found = applications.with_application_health(view, [each for find in _FINDERS for each in find(view, now)])
     if copies := {each.name for each in all_copies(view) if each.rehearsal}:  # their releases report their failures
         found = [each for each in found if each.subject.namespace not in copies]
     # Unavailable data cannot be backed up, and its own problem already gives the age of the backup.

@@ -5,17 +5,15 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 
-from orchestr8.api.application import STORED_KIND, Application
-from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.operation import SiteOutage, operation_command
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.master.operations.failures import failed_releases
+from orchestr8.master.state.application_members import all_applications
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
 STOPPED_BY_RELEASE = "StoppedByRelease"
-SITE_DOWN = "SiteDown"
 
 
 def stopped_applications(view: View, now: dt.datetime, namespace: str | None = None) -> Iterator[Problem]:
@@ -40,7 +38,7 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
     for each in operations_in(view):
         for outage in each.status.outages:
             yield Problem(
-                reason=SITE_DOWN,
+                reason="SiteDown",
                 cause=f"the site {outage.host} is down: {outage.cause} after operation {each.name}",
                 hurts=affected_object("Ingress", each.namespace, outage.ingress),
                 remedy=outage.remedy,
@@ -55,7 +53,7 @@ def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
-    for app in (Application.of(e.obj) for e in view.stored_list(STORED_KIND) if isinstance(e.obj, CustomObject)):
+    for app in all_applications(view):
         errors = [f"cannot check for a newer {each.name}: {each.error}" for each in app.status.images if each.error]
         if errors and app.spec.updates.every_seconds:
             hurts = affected_object(app.obj.kind, app.obj.metadata.namespace, app.obj.metadata.name)

@@ -1,4 +1,4 @@
-"""Asks the masters for more space before a growing volume fills up, and reports the spare disk space."""
+"""Asks the masters for more space before a growing volume fills up. Reports full volumes and spare space."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from orchestr8.worker.agent.host.volumes.base import FreeSpace, VolumeFailed
 
 _MIB = 1 << 20
 _HEADROOM_BYTES_MIN, _HEADROOM_BYTES_MAX = 512 * _MIB, 4096 * _MIB
+_FULL_BYTES = 16 * _MIB
 _DISK_MARGIN_BYTES = 1024 * _MIB  # for images and logs, so that growth never causes disk pressure
 _DISK_SIGNALS = ("nodefs.available", "imagefs.available")
 _SAMPLE_SECONDS, _REVIEW_SECONDS, _CALL_SECONDS = 0.25, 5.0, 5.0
@@ -42,7 +43,12 @@ def space_request(size_bytes: int, space: FreeSpace, written_bytes: int) -> Spac
         return None
     extra_bytes = max(space.total_bytes // 4, _HEADROOM_BYTES_MIN)  # so that the next request is not due at once
     wanted_bytes = growth.round_size(size_bytes + headroom_bytes - space.available_bytes + extra_bytes)
-    return SpaceRequest(wanted_bytes, is_nearly_full=space.available_bytes < space.total_bytes // 5)
+    return SpaceRequest(wanted_bytes, space.available_bytes < space.total_bytes // 5, _is_full(space))
+
+
+def _is_full(space: FreeSpace) -> bool:
+    """Writes fail before the last byte is used: PostgreSQL, for one, needs room for a whole WAL segment."""
+    return space.available_bytes < min(space.total_bytes // 50, _FULL_BYTES)
 
 
 def spare_to_report(disk: FreeSpace, settings: NodeSettings, reported_bytes: int | None) -> int:
@@ -52,6 +58,17 @@ def spare_to_report(disk: FreeSpace, settings: NodeSettings, reported_bytes: int
     if reported_bytes is not None and reported_bytes <= spare_bytes <= reported_bytes * 5 // 4 + 64 * _MIB:
         return reported_bytes
     return spare_bytes * 9 // 10 // _MIB * _MIB
+
+
+def _is_in_place(volume: PersistentVolume) -> bool:
+    return bool(layout_of(volume).fs_type) and storage.BUSY not in volume.metadata.annotations
+
+
+def _report_if_full(volume: PersistentVolume, space: FreeSpace) -> VolumeSpaceReport | None:
+    """A volume of a fixed size asks for no more space."""
+    request = SpaceRequest(layout_of(volume).size_bytes, is_nearly_full=True, is_full=True) if _is_full(space) else None
+    is_known = request == growth.read_request(volume)
+    return None if is_known else VolumeSpaceReport(volume.metadata.name, volume.metadata.uid, request)
 
 
 class SpaceReporter:
@@ -91,13 +108,17 @@ class SpaceReporter:
             return
         growing = {each.metadata.name: each for each in assignments.volumes() if self._grows(each)}
         self._used = {name: self._used.get(name, deque(maxlen=_SAMPLES)) for name in growing}
-        disk, spaces = await host.free_space(growing)
         is_review = trio.current_time() - self._reviewed_at >= _REVIEW_SECONDS
+        fixed = {}
         if is_review:
             self._reviewed_at = trio.current_time()
-        reports = [
-            report for name, space in spaces.items() if (report := self._report_on(growing[name], space, is_review))
-        ]
+            fixed = {e.metadata.name: e for e in assignments.volumes() if _is_in_place(e) and not self._grows(e)}
+        disk, spaces = await host.free_space(growing | fixed)
+        found = (
+            self._report_on(growing[name], space, is_review) if name in growing else _report_if_full(fixed[name], space)
+            for name, space in spaces.items()
+        )
+        reports = list(filter(None, found))
         reported_bytes = growth.spare_disk_bytes(node)
         spare_bytes = spare_to_report(disk, assignments.settings().spec.nodes, reported_bytes)
         if reports or spare_bytes != reported_bytes:
@@ -105,8 +126,7 @@ class SpaceReporter:
 
     def _grows(self, volume: PersistentVolume) -> bool:
         claim = self._context.assignments().claim_of(volume)
-        is_in_place = bool(layout_of(volume).fs_type) and storage.BUSY not in volume.metadata.annotations
-        return is_in_place and claim is not None and growth.grows(claim)
+        return _is_in_place(volume) and claim is not None and growth.grows(claim)
 
     def _report_on(self, volume: PersistentVolume, space: FreeSpace, is_review: bool) -> VolumeSpaceReport | None:
         """Report a new request at once. Revise an open one only at a review, because each report is a write."""

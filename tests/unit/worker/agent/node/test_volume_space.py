@@ -19,7 +19,8 @@ MIB, GIB = 1 << 20, 1 << 30
         (1024, 1408, 600, 0, None),
         (1024, 1408, 500, 0, SpaceRequest(1792 * MIB)),
         (1024, 1408, 900, 500, SpaceRequest(1792 * MIB)),  # a fast writer needs more headroom
-        (1024, 1408, 0, 0, SpaceRequest(2048 * MIB, is_nearly_full=True)),
+        (1024, 1408, 20, 0, SpaceRequest(2048 * MIB, is_nearly_full=True)),
+        (1024, 1408, 0, 0, SpaceRequest(2048 * MIB, is_nearly_full=True, is_full=True)),
         (102_400, 115_456, 30_000, 0, None),
         (102_400, 115_456, 28_000, 0, SpaceRequest(132_352 * MIB)),
     ],

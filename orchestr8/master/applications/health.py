@@ -1,0 +1,244 @@
+"""The one definition of an application's health. Pure.
+
+It is stored in the Application's status, from which `get apps`, `status`, `why`, alerts, metrics and the dashboard read
+it. What only a request can show comes from site_checks.py. See design/health.md.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from orchestr8.api.application import (
+    CERTIFICATE_INVALID,
+    CLAIM_MISSING,
+    DATABASE_MISSING,
+    DATABASE_UNAVAILABLE,
+    DEGRADED,
+    DOWN,
+    HEALTHY,
+    HIGH_ERROR_RATE,
+    NOT_SERVED,
+    PODS_UNAVAILABLE,
+    SITE_DOWN,
+    STARTING,
+    STOPPED,
+    VOLUME_FULL,
+    ApplicationStatus,
+    SiteFailure,
+)
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.meta import Object
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
+from orchestr8.api.network.service import Service
+from orchestr8.api.operation import NEEDS, Operation
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage import growth
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
+from orchestr8.master.policy.host_names.records import read_records
+from orchestr8.master.state.application_members import ApplicationMembers, Workload, used_databases
+from orchestr8.master.state.node_absence import is_rebooting
+from orchestr8.master.state.object_state import is_active
+from orchestr8.master.status.problems.cluster import is_past_grace_period, workload_problems
+from orchestr8.master.status.problems.owners import top_owner
+from orchestr8.master.volume_rules.matching import node_holding
+from orchestr8.problems import Problem, affected_object
+from orchestr8.util.clock import past_time
+
+_START_SECONDS = HOLD_SECONDS_MAX  # for as long as the proxies hold the requests of a pod that is replaced
+_CRASH_SECONDS = 15  # without a readiness probe, a crashing container is ready for a moment after each restart
+_CAUSE_CHARS = 300
+
+
+class Verdict(NamedTuple):
+    """``reason`` is one word, for the Ready condition and the list of problems."""
+
+    health: str
+    reason: str
+    message: str = ""
+    remedy: str = ""
+
+
+class HealthJudge:
+    """Judges an application that has workloads, and no release at work. ``status`` is the stored one."""
+
+    def __init__(
+        self, members: ApplicationMembers, status: ApplicationStatus, operations: Sequence[Operation], now: dt.datetime
+    ) -> None:
+        self._members, self._status, self._operations, self._now = members, status, operations, now
+        self._view, self._namespace = members.view, members.namespace
+
+    def verdict(self) -> Verdict:
+        """Return the worst health of all findings. The message names the likeliest cause first, and then its effect."""
+        counts = [_pod_counts(each) for each in self._members.workloads if not isinstance(each, Job)]
+        if counts and not any(wanted for _, wanted in counts):
+            return Verdict(STOPPED, STOPPED)
+        pods = list(self._pod_findings())
+        if pods and self._status.health not in (DOWN, DEGRADED) and (work := self._planned_work()):
+            pods = [Verdict(STARTING, "PlannedWork", work)]
+        starting = [each for each in pods if each.health == STARTING]
+        found = [
+            *self._data_findings(),
+            *(each for each in pods if each not in starting),
+            *self._route_findings(),
+            *self._site_findings(),
+        ]
+        if not found:
+            return starting[0] if starting else Verdict(HEALTHY, HEALTHY)
+        cause, worst = found[0], min(found, key=lambda each: each.health != DOWN)
+        message = cause.message if worst is cause else f"{cause.message}, and {worst.message}"
+        return cause._replace(health=worst.health, message=message)
+
+    def _planned_work(self) -> str:
+        members = self._members.boundary.members
+        for each in (each for each in self._operations if not each.is_finished):
+            if any(use.access != NEEDS and (use.kind, use.name) in members for use in each.status.uses or ()):
+                return f"it is waiting for operation {each.name}"
+        for _, volume in self._volumes():
+            node = node_holding(volume, self._view.list(Node))
+            if node is not None and is_rebooting(node, self._now):
+                return f"it is waiting for the reboot of node {node.metadata.name}"
+        return ""
+
+    def _volumes(self) -> Iterator[tuple[str, PersistentVolume]]:
+        for claim in self._members.claims:
+            if volume := self._view.get(PersistentVolume, "", claim.spec.volume_name or ""):
+                yield claim.metadata.name, volume
+
+    def _data_findings(self) -> Iterator[Verdict]:
+        members, where = self._members, f"-n {self._namespace}"
+        templates = (each.spec.template.spec for each in members.workloads)
+        for name in used_databases(self._view, self._namespace, templates):
+            if self._view.get(Deployment, self._namespace, name) is None:
+                remedy = f"orchestr8 database create ENGINE {name} {where} --deleted-data restore"
+                yield Verdict(DEGRADED, DATABASE_MISSING, f"its database {name} does not exist", remedy)
+        for name in members.boundary.claims:
+            claim = self._view.get(PersistentVolumeClaim, self._namespace, name)
+            if claim is None or claim.metadata.deletion_timestamp:
+                remedy = f"orchestr8 revert pvc/{name} {where}"
+                yield Verdict(DEGRADED, CLAIM_MISSING, f"its claim was deleted. To keep the data: {remedy}", remedy)
+        for name, volume in self._volumes():
+            if (request := growth.read_request(volume)) and request.is_full:
+                remedy = f"orchestr8 why pvc/{name} {where}  # then enlarge the claim, or delete files"
+                yield Verdict(DEGRADED, VOLUME_FULL, f"the volume of claim {name} is full", remedy)
+
+    def _pod_findings(self) -> Iterator[Verdict]:
+        """Databases come first, because an application often fails without its database."""
+        members = self._members
+        workers = [each for each in members.followers if isinstance(each, Deployment)]
+        everything: list[Workload] = [*members.databases, *members.workloads, *workers]
+        for each in everything:
+            is_main, is_database = each is members.workloads[0], each in members.databases
+            (ready, wanted), pods = _pod_counts(each), [] if isinstance(each, Job) else self._pods_of(each)
+            failing = [pod for pod in pods if not pod.is_ready or self._has_just_crashed(pod)]
+            ready = min(ready, len(pods) - len(failing)) if failing else ready
+            if isinstance(each, Job):
+                state = "" if ready else "has failed"
+            elif ready < wanted or (not wanted and (is_main or is_database)):
+                state = f"has {ready} of {wanted} pods available"
+            else:
+                is_stuck = isinstance(each, Deployment) and each.status.unavailable_replicas
+                state = "has new pods that are not available" if is_stuck else ""
+            if not state:
+                continue
+            subject = f"its database {each.metadata.name}" if is_database else title_of(each)
+            problems = workload_problems(self._view, failing, self._now)
+            if wanted and not isinstance(each, Job) and self._is_starting(failing, problems):
+                yield Verdict(STARTING, STARTING, f"{subject} {state}")
+                continue
+            health = DOWN if is_main and not ready else DEGRADED
+            cause = f": {problems[0].cause.partition('; ')[0][:_CAUSE_CHARS]}" if problems else ""
+            remedy = problems[0].remedy if problems else f"orchestr8 why {title_of(each)} -n {self._namespace}"
+            reason = DATABASE_UNAVAILABLE if is_database else PODS_UNAVAILABLE
+            yield Verdict(health, reason, f"{subject} {state}{cause}", remedy)
+
+    def _pods_of(self, workload: Deployment | DaemonSet) -> list[Pod]:
+        labels = workload.spec.template.metadata.labels.items()
+        wanted = workload.spec.selector.match_labels.items() if workload.spec.selector else labels
+        subject = affected_object(workload.kind, self._namespace, workload.metadata.name)
+        pods = (pod for pod in self._view.list(Pod, self._namespace) if wanted <= pod.metadata.labels.items())
+        return [pod for pod in pods if is_active(pod) and top_owner(self._view, pod) == subject]
+
+    def _has_just_crashed(self, pod: Pod) -> bool:
+        return any(
+            self._seconds_since(each.state.running.started_at) < _CRASH_SECONDS
+            for each in pod.status.container_statuses
+            if each.restart_count > 1 and each.state and each.state.running
+            if each.last_state and each.last_state.terminated and each.last_state.terminated.exit_code
+        )
+
+    def _is_starting(self, pods: Sequence[Pod], problems: Sequence[Problem]) -> bool:
+        """Return whether new pods are merely on their way. Their probes fail until they have started."""
+        is_early = self._status.reason != STARTING or self._seconds_since(self._status.since) < _START_SECONDS
+        starts = (each.status.start_time or each.metadata.creation_timestamp for each in pods)
+        are_new = all(self._seconds_since(each) < _START_SECONDS for each in starts)
+        are_fine = not any(each.reason != "Unhealthy" and is_past_grace_period(each, self._now) for each in problems)
+        return self._status.health not in (DOWN, DEGRADED) and is_early and are_new and are_fine
+
+    def _seconds_since(self, time: dt.datetime | None) -> float:
+        return (self._now - past_time(time, self._now)).total_seconds()
+
+    def _route_findings(self) -> Iterator[Verdict]:
+        owners = read_records(self._view)
+        for ingress in self._members.labelled(Ingress):
+            hosts, why = served_hosts(ingress), f"orchestr8 why {title_of(ingress)} -n {self._namespace}"
+            if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
+                yield Verdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
+            for host in hosts:
+                if (owner := owners.get(host)) and owner.namespace != self._namespace and not owner.shared:
+                    health = DOWN if host == hosts[0] else DEGRADED
+                    yield Verdict(health, NOT_SERVED, f"{host} belongs to another namespace", why)
+            for path in (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths):
+                if (service := path.backend.service) and not self._view.get(Service, self._namespace, service.name):
+                    yield Verdict(DOWN, NOT_SERVED, f"service/{service.name} does not exist", why)
+
+    def _site_findings(self) -> Iterator[Verdict]:
+        """An outage that an operation has recorded comes first, because it knows the repair."""
+        ingresses = self._members.labelled(Ingress)
+        hosts = {host for each in ingresses for host in served_hosts(each)}
+        for outage in (each for operation in self._operations for each in operation.status.outages):
+            if outage.host in hosts:
+                yield Verdict(DOWN, SITE_DOWN, f"{outage.host} is down: {outage.cause}", outage.remedy)
+        yield from site_verdicts(self._members, self._status.site_failures)
+
+
+def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) -> Iterator[Verdict]:
+    """The application is down only if the main name of one of its Ingresses fails entirely."""
+    where = f"-n {members.namespace}"
+    for ingress in members.labelled(Ingress) if failures else ():
+        hosts = served_hosts(ingress)
+        remedies = {
+            CERTIFICATE_INVALID: f"orchestr8 describe {title_of(ingress)} {where}  # then replace or delete its Secret",
+            HIGH_ERROR_RATE: f"orchestr8 top sites {where} --since 1h  # if it began with a deploy, roll that back",
+        }
+        for each in (each for each in failures if each.host in hosts):
+            health = DOWN if each.host == hosts[0] and not each.is_partial else DEGRADED
+            remedy = remedies.get(each.reason, f"orchestr8 logs app/{members.name} {where}")
+            yield Verdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
+
+
+def _pod_counts(workload: Workload) -> tuple[int, int]:
+    """Return the available and the desired number."""
+    if isinstance(workload, Job):
+        return int(not has_condition(workload, "Failed")), 1
+    if isinstance(workload, DaemonSet):
+        return workload.status.number_available or 0, workload.status.desired_number_scheduled or 0
+    return workload.status.available_replicas or 0, workload.spec.replicas or 0
+
+
+def served_hosts(ingress: Ingress) -> tuple[str, ...]:
+    document = codec.to_builtins(ingress)
+    return tuple(each for each in ingress_hosts(document) if each not in redirected_hosts(document))
+
+
+def title_of(obj: Object) -> str:
+    return f"{type(obj).__name__.lower()}/{obj.metadata.name}"

@@ -1,0 +1,284 @@
+"""Each way of breaking an application shows in its health, with its cause, and ends with its repair."""
+
+from __future__ import annotations
+
+import base64
+import datetime as dt
+import json
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.cli.output.failures import TIMED_OUT
+from orchestr8.master.state.application_members import find_application
+from orchestr8.pki import ca, certificates
+from orchestr8.worker.agent.host.volumes.base import FreeSpace
+from tests.simulation.combinations import descriptions
+from tests.simulation.combinations.programs import BUG, DATABASE
+from tests.simulation.combinations.run import owned_cluster
+from tests.simulation.combinations.scenario import Scenario
+from tests.simulation.combinations.sites import Site, volume_of
+
+SHOP, WIKI = Site("shop", "default", has_volume=True), Site("wiki", "default", has_volume=False)
+BREAK_SECONDS, REPAIR_SECONDS = 90, 30
+
+
+class Sites:
+    """The shop, which the tests break, and its neighbour. ``respond`` replaces the shop's handling of a request."""
+
+    def __init__(self, owner):
+        self.owner, self.cluster, self.respond, self.checks = owner, owner.cluster, None, 0
+        handle = owner.programs.handle
+
+        async def handle_or_fail(app, write):
+            self.checks += not write
+            outcome = await self.respond(write) if self.respond and app.version.app == "shop" else None
+            return outcome or await handle(app, write)
+
+        owner.programs.handle = handle_or_fail
+
+    def status(self, name="shop"):
+        return find_application(self.cluster.view, "default", name).status
+
+    def describe(self, name="shop"):
+        return f"{name} is {self.status(name).health}: {self.status(name).message}"
+
+    async def problems(self):
+        listed = json.loads((await self.cluster.attempt("status -o json")).stdout)["problems"]
+        return [each for each in listed if each["outage"] or each["subject"]["kind"] == "application"]
+
+    async def becomes(self, health, reason, cause):
+        """Every report must name the cause in time."""
+
+        def is_reported():
+            status = self.status()
+            return (status.health, status.reason) == (health, reason) and cause in status.message
+
+        assert await self.owner.wait_until(is_reported, BREAK_SECONDS), self.describe()
+        assert (self.status().ready.status, self.status().ready.reason) == ("False", reason)
+        (problem,) = [each for each in await self.problems() if each["hurts"] == "application default/shop"]
+        assert (problem["reason"], problem["outage"]) == (reason, health == "Down") and cause in problem["cause"]
+        explained = json.loads((await self.cluster.attempt("why app/shop -o json")).stdout)
+        assert f"is {health.lower()}" in explained["state"] and problem["id"] in str(explained["problems"])
+        labels = f'application="shop",health="{health}",namespace="default",reason="{reason}"'
+        metrics = await self.cluster.run("get --raw /metrics?objects=true")
+        assert f"orchestr8_application_health{{{labels}}} 1" in metrics
+
+    async def recovers(self):
+        assert await self.owner.wait_until(lambda: self.status().health == "Healthy", REPAIR_SECONDS), self.describe()
+        assert self.status().ready.status == "True" and not await self.problems()
+
+    @asynccontextmanager
+    async def without_alarm(self, *names):
+        async def watch():
+            while True:
+                assert all(not self.status(each).remedy for each in names), "; ".join(map(self.describe, names))
+                await trio.sleep(0.5)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch)
+            yield
+            nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def two_sites(tmp_path, masters=1):
+    async with owned_cluster(Scenario(1, 20, ()), tmp_path, masters) as owner:
+        await owner.cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
+        for site in (SHOP, WIKI):
+            line = descriptions.deploy_command(owner.images, site, owner.images.new_version(site.app))
+            await owner.cluster.run(f"{line} {descriptions.first_options(site)}")
+        await owner.cluster.run("wait app --all --for condition=Ready")
+        yield Sites(owner)
+
+
+def responding(outcome):
+    async def respond(write):
+        return outcome
+
+    return respond
+
+
+async def hang(write):
+    await trio.sleep(3600)
+
+
+async def test_a_quiet_site_that_fails_or_hangs_is_down(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites, sites.without_alarm("wiki"):
+        for respond, cause in ((responding(BUG), "responds with 500"), (hang, "does not respond within 10 s")):
+            checks = sites.checks
+            await sites.owner.wait_until(lambda checks=checks: sites.checks > checks)
+            sites.respond = respond
+            await sites.becomes("Down", "SiteDown", f"the site {SHOP.host} {cause}")
+            await sites.cluster.fail("wait app/shop --for condition=Ready --timeout 1s", TIMED_OUT)
+            revision = sites.cluster.view.revision
+            await trio.sleep(60)
+            assert sites.cluster.view.revision == revision
+            sites.respond = None
+            await sites.recovers()
+
+
+async def test_real_requests_that_fail_count_although_the_front_page_answers(tmp_path, autojump_clock):
+    async def fail_writes(write):
+        return BUG if write else None
+
+    async def fail_some(write):
+        return BUG if write.endswith(("0", "3", "6")) else None
+
+    async with two_sites(tmp_path) as sites, sites.without_alarm("wiki"):
+        sites.owner.add_site(Site("shop", "default", has_volume=True))
+        for respond, health in ((fail_writes, "Down"), (fail_some, "Degraded")):
+            sites.respond = respond
+            await sites.becomes(health, "HighErrorRate", "of its requests")
+            sites.respond = None
+            await sites.recovers()
+        async with sites.without_alarm("shop"):
+            sites.respond = fail_writes
+            await trio.sleep(10)
+            sites.respond = None
+            await trio.sleep(70)
+
+
+async def test_a_stopped_or_deleted_database_is_the_cause(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        await sites.cluster.run("scale deploy/db --replicas 0")
+        await sites.becomes("Down", "DatabaseUnavailable", "its database db has 0 of 0 pods available, and the site")
+        await sites.cluster.run("scale deploy/db --replicas 1")
+        await sites.recovers()
+        assert (await sites.cluster.attempt("database delete db --yes")).exit_code == 0
+        await sites.becomes("Down", "DatabaseMissing", "its database db does not exist")
+        command = sites.status().remedy.removeprefix("orchestr8 ").replace("ENGINE", "postgres --version 15")
+        result = await sites.cluster.attempt(f"{command} --storage-class disk")
+        assert result.exit_code == 0, result.output
+        await sites.recovers()
+
+
+async def test_a_certificate_for_another_name_or_an_expired_one(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites, sites.without_alarm("wiki"):
+        cluster, now = sites.cluster, sites.owner.world.clock.now()
+        name = cluster.view.get(Ingress, "default", "shop").spec.tls[0].secret_name
+        for host, days, cause in (("other.test", 1, "for another host name"), (SHOP.host, 800, "has expired")):
+            issued, key = now - dt.timedelta(days=days), ca.new_key()
+            subject = certificates.CertificateSubject(host, "", serves=True, addresses=(host,))
+            chain = certificates.issue(ca.create(issued), key.public_key(), subject, issued)
+            files = {"tls.crt": chain, "tls.key": ca.key_to_pem(key)}
+            data = {file: base64.b64encode(content).decode() for file, content in files.items()}
+            patch = json.dumps({"metadata": {"annotations": None, "labels": None}, "data": data})
+            await cluster.run(f"patch secret {name} --type merge -p '{patch}'")
+            await sites.becomes("Down", "CertificateInvalid", cause)
+            await cluster.run(f"delete secret {name}")
+            await sites.recovers()
+
+
+async def test_a_full_volume(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites, sites.without_alarm("wiki"):
+        volumes = sites.owner.world.workers[sites.owner.node("shop")].host.volumes
+        name, measure = volume_of(sites.cluster, "default", "shop").metadata.name, volumes.free_space
+        space = FreeSpace(64 << 20, 0)
+
+        async def measure_the_shop(names):
+            return (await measure(names))[0], {name: space} if name in names else {}
+
+        volumes.free_space = measure_the_shop
+        await sites.becomes("Degraded", "VolumeFull", "the volume of claim shop-data is full")
+        space = FreeSpace(64 << 20, 60 << 20)
+        await sites.recovers()
+
+
+async def test_a_dead_host_is_the_cause_and_its_pods_do_not_count_as_running(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        cluster, node = sites.cluster, sites.owner.node("db")
+        await sites.owner.world.workers[node].lose_power()
+        await sites.becomes("Down", "DatabaseUnavailable", f"node {node}")
+        counts = json.loads((await cluster.attempt("status -o json")).stdout)["pods"]
+        alive = [e for e in cluster.pods("", None) if e.spec.node_name != node and e.status.phase == "Running"]
+        assert counts["Running"] == len(alive) and counts["Unknown"]
+        await sites.owner.world.workers[node].start()
+        await sites.recovers()
+
+
+async def test_one_broken_proxy_degrades_the_sites(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        proxies = sites.owner.proxies
+        request, broken = proxies.request, proxies.running()[0]
+
+        async def fail_on_one(proxy, host, *arguments, **options):
+            return "503" if proxy is broken else await request(proxy, host, *arguments, **options)
+
+        proxies.request = fail_on_one
+        await trio.sleep(60)  # the proxies take turns
+        await sites.becomes("Degraded", "SiteDown", f"responds with 503 on node {broken.worker.name}")
+        proxies.request = request
+        await trio.sleep(10)
+        await sites.recovers()
+
+
+async def test_a_new_leader_neither_forgets_a_failure_nor_invents_one(tmp_path, autojump_clock):
+    async with two_sites(tmp_path, masters=3) as sites, sites.without_alarm("wiki"):
+        sites.respond = hang
+        await sites.becomes("Down", "SiteDown", "does not respond")
+        before = sites.status()
+        await sites.cluster.kill_leader()
+        await sites.cluster.restart_masters()
+        assert not await sites.owner.wait_until(lambda: sites.status() != before, 70)
+        await sites.cluster.kill_leader()
+        sites.respond = None
+        await sites.cluster.restart_masters()
+        await sites.recovers()
+
+
+@pytest.mark.slow
+async def test_unusual_front_pages_and_planned_work_raise_no_alarm(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites, sites.without_alarm("shop", "wiki"):
+        cluster, owner = sites.cluster, sites.owner
+        for status in ("401", "403", "404", "302"):
+            sites.respond = responding(status)
+            await trio.sleep(80)
+        sites.respond = None
+        await cluster.run("scale deploy/wiki --replicas 0")
+        await trio.sleep(90)
+        assert (sites.status("wiki").health, sites.status("wiki").ready.status) == ("Stopped", "False")
+        await cluster.run("scale deploy/wiki --replicas 2")
+        (other,) = owner.world.workers.keys() - {owner.node("db")}
+        owner.programs.copy_seconds = 40
+        cluster.storage.slow_down(80)
+        for line in (
+            "rollout restart deploy/shop",
+            descriptions.deploy(owner, "shop"),
+            "database upgrade db --to 16",
+            f"volume move {owner.claim('shop')} --class local --stop-pods",
+            f"drain {other} --reboot",
+        ):
+            result = await cluster.attempt(line)
+            assert result.exit_code == 0, result.output
+            await trio.sleep(20)
+        await sites.recovers()
+
+
+@pytest.mark.slow
+async def test_an_undisturbed_hour_checks_every_minute_and_writes_nothing(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        await trio.sleep(60)
+        view, checks = sites.cluster.view, sites.checks
+        before = [each.obj for each in view.stored_list("Application.ops.orchestr8.io")], view.revision
+        await trio.sleep(3600)
+        view = sites.cluster.view
+        assert [each.obj for each in view.stored_list("Application.ops.orchestr8.io")] == before[0]
+        assert {e.key.kind for e in view.changes_since(before[1], 1000)} <= {"Event"}  # those of the setup expire
+        assert 118 <= sites.checks - checks <= 122 and not await sites.problems()
+
+
+async def test_ready_is_never_true_for_an_earlier_spec(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        cluster, images = sites.cluster, sites.owner.images
+        for flaw, exit_code in (("crash", TIMED_OUT), ("", 0)):
+            spec = json.dumps({"spec": {"source": {"image": images.publish(images.new_version("wiki", flaw))}}})
+            edited = json.loads(await cluster.run(f"patch app wiki --type merge -p '{spec}' -o json"))
+            (ready,) = edited["status"]["conditions"]
+            assert (ready["status"], ready["observedGeneration"]) == ("False", edited["metadata"]["generation"])
+            waited = await cluster.attempt("wait app/wiki --for condition=Ready --timeout 120s")
+            status = sites.status("wiki")
+            assert (waited.exit_code, status.health) == (exit_code, "Healthy")
+            assert status.ready.reason == ("ReleaseFailed" if flaw else "Healthy")
