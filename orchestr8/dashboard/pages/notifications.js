@@ -25,8 +25,9 @@ const FORMATS = {
   teams: "Teams Workflows",
   ntfy: "ntfy",
   telegram: "Telegram",
+  heartbeat: "Heartbeat: an empty request every minute while nothing has failed",
 };
-const TONES = { Working: "ok", Idle: "idle", Failing: "bad", Unusable: "bad" };
+const TONES = { Working: "ok", Idle: "idle", Paused: "warn", Failing: "bad", Unusable: "bad" };
 
 /** @param {Page} page */
 export default async function (page) {
@@ -74,7 +75,7 @@ export default async function (page) {
       { title: "Scope", cell: (each) => each.hears },
       {
         title: "Last sent",
-        cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"),
+        cell: lastSent,
         sort: ({ sentAt }) => sentAt ?? "",
       },
       {
@@ -115,6 +116,12 @@ export default async function (page) {
   await page.every(5, refresh);
   const about = "An alert is sent when a problem has lasted 30 seconds, and again when it is resolved.";
   return [h("p", { class: "muted" }, about), outcome, list];
+}
+
+function lastSent({ sentAt, heartbeat, state }) {
+  if (!sentAt) return "never";
+  if (!heartbeat) return [age(sentAt), " ago"];
+  return state === "Working" ? "every minute" : "-";
 }
 
 function scope(namespace) {

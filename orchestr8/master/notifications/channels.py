@@ -19,7 +19,16 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
-from orchestr8.master.notifications.formats import FORMATS, HTTP, HTTPS, JSON, Address, check_url, select_format
+from orchestr8.master.notifications.formats import (
+    FORMATS,
+    HEARTBEAT,
+    HTTP,
+    HTTPS,
+    JSON,
+    Address,
+    check_url,
+    select_format,
+)
 from orchestr8.problems import FAILURE, WARNING, Problem
 from orchestr8.store.view import View
 
@@ -52,9 +61,13 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     failures_only: bool = False
     format: str = JSON
 
+    @property
+    def is_heartbeat(self) -> bool:
+        return self.format == HEARTBEAT
+
     def wants(self, problem: Problem) -> bool:
         """Apply ``failures_only``. Applications count only if their namespace is named, so no tenant pages admins."""
-        if not self.failures_only:
+        if not (self.failures_only or self.is_heartbeat):
             return True
         return problem.severity == FAILURE if self.namespaces else problem.is_cluster_failure
 
@@ -132,7 +145,7 @@ def parse_settings(namespace: str, data: Mapping[str, bytes]) -> Settings:
             _reject(key[:64], f"unknown key; valid keys are {', '.join(_KEYS)}")
         if key in (_WEBHOOK_KEYS if address.is_mail else _EMAIL_KEYS):
             _reject(key, f"not allowed with {address.scheme}://, so remove it")
-    for key, choices in (("severity", (WARNING, FAILURE)), ("format", FORMATS)):
+    for key, choices in (("severity", (WARNING, FAILURE)), ("format", (*FORMATS, HEARTBEAT))):
         if texts.get(key, "").lower() not in ("", *choices):
             _reject(key, f"must be {', '.join(choices[:-1])} or {choices[-1]}")
     authorities = texts.get("ca.crt", "")

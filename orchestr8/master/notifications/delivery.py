@@ -54,7 +54,7 @@ async def deliver(settings: Settings, message: EncodedNotice, guard: AddressGuar
                 connection = await _connect(settings, guard, proxy)
             with connection:
                 try:
-                    send = _send_mail if address.is_mail else functools.partial(_post, forwarder)
+                    send = _send_mail if address.is_mail else functools.partial(_send_request, forwarder)
                     return await trio.to_thread.run_sync(
                         _send_blocking, send, connection.dup(), settings, message, abandon_on_cancel=True
                     )
@@ -110,15 +110,17 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
         raise Unavailable("ca.crt: the certificates cannot be parsed") from error
 
 
-def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, message: EncodedNotice) -> str:
-    """POST the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
+def _send_request(
+    forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, message: EncodedNotice
+) -> str:
+    """Send the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
     address, seconds = settings.address, limits.NOTIFICATION_SECONDS
     server = host_port(address.host, address.port).removesuffix(f":{DEFAULT_PORTS[address.scheme]}")
     url = f"{address.scheme}://{server}{message.path}"
     headers = {**message.headers, "User-Agent": f"orchestr8/{VERSION}", "Connection": "close"}
     body = bytearray()
     with open_response(
-        "POST", url, message.body, headers, proxy=forwarder, sock=connection, timeout_seconds=seconds
+        message.method, url, message.body or None, headers, proxy=forwarder, sock=connection, timeout_seconds=seconds
     ) as response:
         with contextlib.suppress(*REQUEST_ERRORS):
             connection.settimeout(_BODY_SECONDS)

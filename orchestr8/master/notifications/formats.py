@@ -7,6 +7,7 @@ from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 JSON, TEXT, DISCORD, TEAMS, NTFY, TELEGRAM = FORMATS = ("json", "text", "discord", "teams", "ntfy", "telegram")
+HEARTBEAT = "heartbeat"  # an empty request instead of alerts
 HTTP, HTTPS = "http", "https"
 # The paths of Discord and Telegram are distinctive, so they also identify relays and compatible servers.
 _DISCORD_PATH = re.compile(r"/api(?:/v[0-9]+)?/webhooks/[0-9]+/[^/]+/?")

@@ -35,6 +35,7 @@ class EncodedNotice(msgspec.Struct, frozen=True, kw_only=True):
     """An encoded notice. Only a webhook's message has a ``path`` and ``headers``, which may contain credentials."""
 
     body: bytes
+    method: str = "POST"
     path: str = ""
     headers: Mapping[str, str] = {}
 

@@ -1,7 +1,8 @@
 """Send due notifications to each channel, and retry failed deliveries.
 
 The leader reports all problems and records in the store what it has sent. Without a quorum there is no leader, so each
-master reports the lost quorum itself, to the cluster-wide channels. If there are no channels, no problems are computed.
+master reports the lost quorum itself, to the cluster-wide channels. Only the leader calls heartbeat channels. If there
+are no channels, no problems are computed.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import contextlib
 import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -20,7 +22,7 @@ from orchestr8.error_boundary import ErrorBoundary, raising, run_with_restarts
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.notifications import decide, delivery, message, record, webhooks
+from orchestr8.master.notifications import decide, delivery, heartbeats, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.crash_logs import lost_owner_removals, with_crash_logs
 from orchestr8.master.notifications.decide import Notice
@@ -36,7 +38,7 @@ POLL_SECONDS = 10
 _RETRY_DELAYS_SECONDS = (5, 15, 45, 120)  # five attempts in total
 _BETWEEN_MESSAGES_SECONDS = 30
 _WHILE_FAILING_SECONDS = 300
-# Applies separately to cluster-wide and namespace channels, so that the latter cannot delay the former.
+# Applies separately to cluster-wide and namespace channels, and to alerts and heartbeats, so that none delays another.
 _CONCURRENT_SENDS = 3
 
 
@@ -50,6 +52,7 @@ class _ChannelState:
     gone_since: dict[str, dt.datetime] = field(default_factory=dict)
     sending: trio.CancelScope | None = None
     send_at: float = -float("inf")
+    failing_since: dt.datetime | None = None  # of a heartbeat, whose first failures are not recorded
 
 
 class Notifier:
@@ -61,17 +64,18 @@ class Notifier:
         self._deliver = deliver
         self._page = page_address(server, "problems")
         self._ranges = ranges
-        self._senders = {is_trusted: trio.CapacityLimiter(_CONCURRENT_SENDS) for is_trusted in (True, False)}
+        self._senders = {each: trio.CapacityLimiter(_CONCURRENT_SENDS) for each in product((True, False), repeat=2)}
         # Slow receivers in one namespace occupy only one sender slot.
-        self._namespace_locks = WeakValueDictionary[str, trio.Lock]()
+        self._namespace_locks = WeakValueDictionary[tuple[str, bool], trio.Lock]()
 
     def guard(self) -> AddressGuard:
         return cluster_guard(self._deps.store.view(), self._deps.masters.host_names(), self._ranges)
 
     async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> str:
         """Make one delivery attempt. Return the flaw of a partial delivery, or "". Raises Unavailable."""
-        lock = trio.Lock() if channel.is_trusted else self._namespace_locks.setdefault(channel.namespace, trio.Lock())
-        async with lock, self._senders[channel.is_trusted]:
+        queue = channel.namespace, settings.is_heartbeat
+        lock = trio.Lock() if channel.is_trusted else self._namespace_locks.setdefault(queue, trio.Lock())
+        async with lock, self._senders[channel.is_trusted, settings.is_heartbeat]:
             envelope = message.Envelope(id=id_, master=self.me, page=self._page, at=self._deps.clock.now())
             write = message.mail if settings.address.is_mail else webhooks.build_request
             guard = None if channel.is_trusted else self.guard()
@@ -114,7 +118,11 @@ class Notifier:
                 if boundary.message:
                     continue
                 for state in progress.values():
-                    if notice := self._due_notice(state, problems):
+                    if state.settings.is_heartbeat:
+                        if leadership is not None and self._is_heartbeat_due(state, problems):
+                            state.sending = trio.CancelScope()
+                            nursery.start_soon(self._send_heartbeat, state, state.sending)
+                    elif notice := self._due_notice(state, problems):
                         state.sending = trio.CancelScope()
                         nursery.start_soon(self._send_with_retries, state, notice, state.sending, leadership)
                     await trio.lowlevel.checkpoint()
@@ -143,17 +151,29 @@ class Notifier:
         return progress
 
     def _due_notice(self, state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]) -> Notice | None:
-        now, settings = self._deps.clock.now(), state.settings
-        wanted = {
-            id_: each
-            for namespace in settings.namespaces or (None,)
-            for id_, each in problems.get(namespace, {}).items()
-            if each.hurts != state.channel.hurts and settings.wants(each)
-        }
+        now, wanted = self._deps.clock.now(), _subscribed_problems(state, problems)
         state.gone_since = decide.absence_times(state.gone_since, state.record, wanted, now)
         if state.sending is not None or trio.current_time() < state.send_at:
             return None
         return decide.next_notice(state.record, wanted, state.gone_since, now)
+
+    def _is_heartbeat_due(self, state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]) -> bool:
+        if reason := heartbeats.pause_reason(_subscribed_problems(state, problems).values(), self._deps.clock.now()):
+            state.record, state.failing_since = NotificationRecord(paused=reason, sent_at=state.record.sent_at), None
+        return not reason and state.sending is None and trio.current_time() >= state.send_at
+
+    async def _send_heartbeat(self, state: _ChannelState, scope: trio.CancelScope) -> None:
+        state.send_at = trio.current_time() + heartbeats.INTERVAL_SECONDS - POLL_SECONDS / 2  # a poll can be early
+        failure, now = None, self._deps.clock.now()
+        with scope:
+            try:
+                await self.send(state.channel, state.settings, Notice(), "")
+            except Unavailable as error:
+                failure = ChannelFailure(state.failing_since or now, error.message)
+                get_logger().warning("heartbeat failed", channel=state.channel.typed, reason=error.message)
+            state.failing_since = failure.since if failure is not None else None
+            state.record = heartbeats.after_call(state.record, failure, now)
+        state.sending = None
 
     async def _send_with_retries(
         self, state: _ChannelState, notice: Notice, scope: trio.CancelScope, leadership: Leadership | None
@@ -193,6 +213,17 @@ class Notifier:
                 await leadership.propose(Txn(deps.names.uid(), (), tuple(orphans[: limits.TXN_WRITES])))
             for removal in lost_owner_removals(deps):
                 await leadership.propose(removal)
+
+
+def _subscribed_problems(
+    state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]
+) -> dict[str, Problem]:
+    return {
+        id_: each
+        for namespace in state.settings.namespaces or (None,)
+        for id_, each in problems.get(namespace, {}).items()
+        if each.hurts != state.channel.hurts and state.settings.wants(each)
+    }
 
 
 def _by_namespace(problems: Mapping[str, Problem]) -> dict[str | None, dict[str, Problem]]:

@@ -42,12 +42,16 @@ class ChannelFailure(msgspec.Struct, frozen=True):
 
 
 class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The problems that were reported to a channel as ``open``, and when recent ones were ``closed``, by ID."""
+    """The problems that were reported to a channel as ``open``, and when recent ones were ``closed``, by ID.
+
+    Of a heartbeat channel, ``sent_at`` is when the latest series of calls began, and ``paused`` is why it has ended.
+    """
 
     open: dict[str, ReportedProblem] = {}
     closed: dict[str, _Time] = {}
     sent_at: _Time | None = None
     failure: ChannelFailure | None = None
+    paused: str = ""
 
 
 def key_of(channel: Channel) -> Key:

@@ -68,6 +68,8 @@ class NotificationRoute:
             raise BadRequest(f"name: {why}")
         texts = {key: text for key, text in call.request.json(dict[str, str]).items() if text}
         settings = parse_settings(namespace, {key: text.encode() for key, text in texts.items()})
+        if settings.is_heartbeat and namespace == CLUSTER_NAMESPACE:
+            call.require(Attributes(verb="get", path="/orchestr8/v1/status"))  # its calls reveal the cluster's health
         with contextlib.suppress(ValueError):  # a hostname is checked each time it is resolved
             what = self._notifier.guard().refusal(parse_address(settings.address.host))
             if what and namespace != CLUSTER_NAMESPACE:
@@ -101,6 +103,10 @@ async def _switch_logs(deps: ApiDeps, call: Call, channel: Channel) -> Response:
     if channel.settings is None:
         raise BadRequest(f"the channel is misconfigured: {channel.unusable}")
     is_on = call.request.method == "POST"
+    if is_on and channel.settings.is_heartbeat:
+        raise BadRequest(
+            "a heartbeat has no content, so it cannot include log lines: choose a channel that gets alerts"
+        )
     for namespace in (channel.settings.namespaces or ("",)) if is_on else ():
         call.require(crash_logs.log_permission(namespace))
     await crash_logs.set_owner(deps, channel.uid, channel.version, call.identity if is_on else None)
@@ -126,11 +132,14 @@ def _describe_channel(deps: ApiDeps, channel: Channel) -> dict[str, Any]:
         if settings is None
         else "Failing"
         if state.failure
+        else "Paused"
+        if state.paused
         else "Working"
         if state.sent_at
         else "Idle",
-        "error": channel.unusable or (state.failure.error if state.failure else ""),
+        "error": channel.unusable or (state.failure.error if state.failure else state.paused),
         "sentAt": state.sent_at,
+        "heartbeat": settings is not None and settings.is_heartbeat,
         "logsAs": reader.user if reader else "",
         "logsError": why_stopped and f"{why_stopped}: run `orchestr8 notify logs {channel.typed}`",
         "target": "",
@@ -140,7 +149,7 @@ def _describe_channel(deps: ApiDeps, channel: Channel) -> dict[str, Any]:
         address = settings.address
         service = "webhook" if settings.format in (JSON, TEXT) else settings.format
         described["target"] = f"{', '.join(settings.recipients) or service} at {address.host}:{address.port}"
-        everything = "cluster failures" if settings.failures_only else "the whole cluster"
+        everything = "cluster failures" if settings.failures_only or settings.is_heartbeat else "the whole cluster"
         described["hears"] = ", ".join(settings.namespaces) or everything
     return described
 

@@ -39,6 +39,11 @@ def build_request(settings: Settings, notice: Notice, envelope: Envelope) -> Enc
     return msgspec.structs.replace(request, headers={**request.headers, "Authorization": f"Basic {login}"})
 
 
+def _build_heartbeat(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
+    """Not every monitoring service accepts a POST."""
+    return EncodedNotice(body=b"", method="GET", path=address.path, headers={"Cache-Control": "no-cache"})
+
+
 def _build_text(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     return _json_request(address.path, {"text": _format_markdown(notice, envelope)})
 
@@ -154,4 +159,5 @@ _BUILDERS: dict[str, Callable[[Address, Notice, Envelope], EncodedNotice]] = {
     formats.TEAMS: _build_teams,
     formats.NTFY: _build_ntfy,
     formats.TELEGRAM: _build_telegram,
+    formats.HEARTBEAT: _build_heartbeat,
 }

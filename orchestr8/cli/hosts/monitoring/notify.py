@@ -30,6 +30,7 @@ Examples:
   orchestr8 notify add push https://jo:PASSWORD@push.example.org/alerts --format ntfy
   orchestr8 notify add ops smtp://mail.example.org --to ops@example.org \\
       --from cluster@example.org --username cluster --password-file -
+  orchestr8 notify add alive https://monitor.example.org/ping/KEY --heartbeat
   orchestr8 notify test chat
 """
 )
@@ -61,6 +62,9 @@ def notify() -> None:
     help="Format of a webhook's messages. Detected from the URL by default.",
 )
 @click.option("--text-only", is_flag=True, help="Same as --format text, for webhooks that reject other fields.")
+@click.option(
+    "--heartbeat", is_flag=True, help="Send no alerts, but call the URL every minute while nothing has failed."
+)
 @with_cluster
 def add(
     cluster: Cluster,
@@ -75,6 +79,7 @@ def add(
     failures_only: bool,
     format_: str | None,
     text_only: bool,
+    heartbeat: bool,
 ) -> None:
     """Add an alert channel.
 
@@ -83,7 +88,11 @@ def add(
 
     Discord, Teams Workflows, ntfy and Telegram get their own formats. For Telegram, the URL is
     https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT.
+
+    With --heartbeat, URL belongs to a monitoring service that alerts you when the calls stop, as when all masters fail.
     """
+    if heartbeat and (text_only or format_ or recipients or sender):
+        raise click.UsageError("--heartbeat calls a web address without a message: remove the format and email options")
     if text_only and format_ not in (None, "text"):
         raise click.UsageError("--text-only means --format text, so it cannot be combined with another format")
     keys = {
@@ -95,7 +104,7 @@ def add(
         "ca.crt": authorities or "",
         "namespaces": ",".join(namespaces),
         "severity": "failure" if failures_only else "",
-        "format": "text" if text_only else format_ or "",
+        "format": "heartbeat" if heartbeat else "text" if text_only else format_ or "",
     }
     _request(cluster, "POST", _path(cluster, name), keys)
     where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
@@ -177,6 +186,8 @@ def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
 
 def _row(channel: dict[str, Any]) -> list[str]:
     age = f"{printing.age_of(channel['sentAt'])} ago" if channel["sentAt"] else "never"
+    if channel.get("heartbeat") and channel["sentAt"]:
+        age = "every minute" if channel["state"] == "Working" else "-"
     state = ": ".join(filter(None, (channel["state"], channel["error"])))
     if why := channel["logsError"]:
         state += f"; no log lines, because {why}"

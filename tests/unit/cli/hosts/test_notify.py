@@ -26,6 +26,15 @@ def test_add_sends_the_format_and_rejects_two_formats(cli, api, monkeypatch):
     assert "ntfy" in str(body)
 
 
+def test_a_heartbeat_is_a_format_of_its_own(cli, api, monkeypatch):
+    sent = []
+    monkeypatch.setattr(api, "answer", lambda method, target, body, *_: (sent.append(body), (201, {}))[1])
+    cli.ok("notify add alive https://monitor/KEY --heartbeat")
+    assert "remove the format" in cli("notify add alive https://monitor/KEY --heartbeat --format ntfy").stderr
+    (body,) = sent
+    assert "heartbeat" in str(body)
+
+
 def test_an_unconfirmed_test_says_so(cli, api):
     api.canned["POST", f"{PATH}/kube-system/chat/test"] = 200, {"master": "m1", "error": "", "note": "Check Teams."}
     result = cli("notify test chat")

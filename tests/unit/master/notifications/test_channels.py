@@ -41,7 +41,7 @@ LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r
         ({"url": "https://api.telegram.org/bot1:KEY/sendMessage"}, "url: Telegram needs a bot and a chat"),
         ({"url": "https://api.telegram.org/bot1:KEY/getMe?chat_id=1"}, "url: Telegram needs a bot and a chat"),
         ({"url": f"{TELEGRAM}&message_thread_id=KEY"}, "url: message_thread_id must be a number"),
-        (HOOK | {"format": "KEY"}, "format: must be json, text, discord, teams, ntfy or telegram"),
+        (HOOK | {"format": "KEY"}, "format: must be json, text, discord, teams, ntfy, telegram or heartbeat"),
         (MAIL | {"url": "smtp+plain://jo:KEY@a"}, "url: a password is never sent"),
         (HOOK | {"to": "ops@example.org"}, "to: not allowed"),
         (HOOK | {"severty": "failure"}, "severty: unknown key"),

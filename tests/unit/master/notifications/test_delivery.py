@@ -58,6 +58,18 @@ async def test_receivers_that_need_discords_format_or_a_login_get_them():
         assert "check the credentials" in await outcome(f"http://jo:KEY@{hook.place}/alerts")
 
 
+async def test_a_heartbeat_is_a_get_that_the_service_must_accept():
+    class Receiver(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps({"ok": self.path == "/KEY?status=up"}).encode())
+
+    with Webhook(handler=Receiver).serving() as hook:
+        assert await outcome(f"http://{hook.place}/KEY?status=up", format="heartbeat") == ""
+        assert "dropped the message" in await outcome(f"http://{hook.place}/KEY2", format="heartbeat")
+
+
 async def test_a_response_that_never_ends_counts_as_delivered(monkeypatch):
     class Receiver(BaseHTTPRequestHandler):
         def do_POST(self):

@@ -14,7 +14,7 @@ from structlog.testing import CapturingLogger
 from orchestr8.api.encoding import codec
 from orchestr8.errors import StorageFull, Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import Request
+from orchestr8.master.apiserver.messages import ClientCertificate, Request
 from orchestr8.master.notifications import decide, record
 from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.record import NotificationRecord
@@ -45,7 +45,7 @@ class Outside:
         self.tries.append(settings.address.path)
         if settings.address.path in self.refused:
             raise Unavailable("the server responded with status 500")
-        self.got.append((settings.address.path, json.loads(message.body), guard is not None))
+        self.got.append((settings.address.path, json.loads(message.body or b"{}"), guard is not None))
         return self.flaw
 
     def story(self, path):
@@ -239,6 +239,63 @@ async def test_a_login_in_the_url_appears_in_no_list_problem_record_or_log(autoj
     assert (listed["state"], listed["target"]) == ("Failing", "discord at example.org:443")
     shown = listed, list(state_problems(view, NOW)), [each.json for each in view.stored_list("ConfigMap")], log.calls
     assert all(shown) and "KEY" not in repr(shown)
+
+
+async def test_a_heartbeat_is_called_every_minute_unless_something_has_failed(autojump_clock):
+    async def calls_during(*hurt, **more):
+        await leader.having(1, *hurt, **more)
+        leader.outside.tries.clear()
+        await trio.sleep(5 * MINUTE)
+        return [leader.outside.tries.count(path) for path in ("/all", "/own")]
+
+    async def states():
+        return [(each["state"], each["error"]) for each in (await leader.api.request("GET", PATH))["channels"]]
+
+    async with leading() as leader:
+        await leader.add("all", format="heartbeat")
+        await leader.add("own", "default", format="heartbeat")
+        await trio.sleep(25)
+        revision = leader.api.store.revision
+        assert await calls_during("node w1", "pod default/a") == [5, 5] and leader.api.store.revision == revision
+        assert {(path, is_guarded) for path, _, is_guarded in leader.outside.got} == {("/all", False), ("/own", True)}
+        assert await calls_during("pod other/b", severity=FAILURE, outage=True) == [5, 5]
+        assert await calls_during("pod default/a", severity=FAILURE, outage=True) == [5, 0]
+        assert await calls_during("node w1", severity=FAILURE) == [0, 5]
+        assert await states() == [("Paused", "node w1 has the failure Odd"), ("Working", "")]
+        leader.outside.refused.add("/own")
+        await leader.having(2)
+        assert await states() == [("Working", "")] * 2
+        await leader.having(3)
+        assert (await states())[1] == ("Failing", "the server responded with status 500")
+        leader.outside.refused.clear()
+        assert await calls_during() == [5, 5] and await states() == [("Working", "")] * 2
+
+
+async def test_a_heartbeat_for_the_cluster_needs_the_permission_to_see_its_status():
+    leader, body = Leader(), {"url": "https://example.org/KEY", "format": "heartbeat"}
+    for namespace, status in (("kube-system", 403), ("default", 201)):
+        await grant(leader.api, "jo", namespace, {"apiGroups": [""], "resources": ["secrets"], "verbs": ["create"]})
+        answer = await leader.api.call("POST", f"{PATH}/{namespace}/alive", body, who=ClientCertificate("jo"))
+        assert answer.status == status
+    assert "KEY" not in str(await leader.api.request("GET", PATH))
+
+
+async def test_a_heartbeat_survives_a_failover_and_stops_without_a_quorum(autojump_clock):
+    async def calls_after_losing_the_leader():
+        await world.masters[next(each.status().leader for each in world.stores() if each.leads)].kill()
+        await trio.sleep(MINUTE)
+        outside.tries.clear()
+        await trio.sleep(2 * MINUTE)
+        return len(outside.tries)
+
+    outside = Outside()
+    async with world_of(seed=1, masters=3, workers=0, deliver=outside) as world:
+        await trio.sleep(MINUTE)
+        channel = secret("alive", "default", url="https://example.org/alive", format="heartbeat")
+        await world.stores()[0].propose(
+            Txn("t", (), (Put(Key("Secret", "default", "alive"), codec.encode(channel)),))
+        )
+        assert [await calls_after_losing_the_leader() for _ in range(2)] == [2, 0]
 
 
 async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_loss(autojump_clock):
