@@ -97,8 +97,9 @@ def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path:
     for field, port in (("httpPort", settings.http_port), ("httpsPort", settings.https_port)):
         if port is not None and not 0 < port < 65536:
             errors.invalid(f"{path}.{field}", port, "must be between 1 and 65535, inclusive")
-    if settings.http_port is not None and settings.http_port == settings.https_port:
-        errors.invalid(f"{path}.httpsPort", settings.https_port, "must differ from the HTTP port")
+    if (port := settings.http_port or HTTP_PORT) == (settings.https_port or HTTPS_PORT):  # a default is not stored
+        field, other = ("httpsPort", "HTTP") if settings.https_port else ("httpPort", "HTTPS")
+        errors.invalid(f"{path}.{field}", port, f"must differ from the {other} port")
     for index, name in enumerate(settings.external_names):
         check_host(errors, name, f"{path}.externalNames[{index}]")
     for index, network in enumerate(settings.trusted_proxies):

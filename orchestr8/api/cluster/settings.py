@@ -191,6 +191,7 @@ def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     check_node_settings(errors, settings.spec.nodes, "spec.nodes")
     check_pools(errors, settings.spec.load_balancer, "spec.loadBalancer")
     check_network(errors, settings.spec.network, "spec.network")
+    _check_overlay_ports(errors, settings.spec.network)
     check_dns(errors, settings.spec.dns, "spec.dns")
     check_registries(errors, settings.spec.registries)
     check_images(errors, settings.spec.images)
@@ -201,6 +202,15 @@ def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     check_maintenance(errors, settings.spec.maintenance)
     check_api(errors, settings.spec.api)
     check_authentication(errors, settings.spec.authentication, "spec.authentication")
+
+
+def _check_overlay_ports(errors: FieldErrors, network: NetworkSettings) -> None:
+    """Nodes use both overlays while they change from one to the other."""
+    wireguard, vxlan = network.wireguard_port or DEFAULT_WIREGUARD_PORT, network.vxlan_port or DEFAULT_VXLAN_PORT
+    if vxlan in (wireguard, wireguard + 1):
+        field, port = ("vxlanPort", vxlan) if network.vxlan_port else ("wireguardPort", wireguard)
+        why = f"must not give VXLAN's port {vxlan} to WireGuard too, which uses {wireguard} and {wireguard + 1}"
+        errors.invalid(f"spec.network.{field}", port, why)
 
 
 def check_settings_update(errors: FieldErrors, old: ClusterSettings, new: ClusterSettings) -> None:

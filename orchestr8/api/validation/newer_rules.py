@@ -21,6 +21,7 @@ _POD_FIELDS = re.compile(
     r"(.*\.)?spec\.(dnsConfig\.(options|searches)|resourceClaims|(initC|c)ontainers\.(volumeDevices|resources\.claims))\b"
 )
 _INGRESS_FIELDS = re.compile(r".*\.service\.port\.name$")
+_SETTINGS_FIELDS = re.compile(r"spec\.(ingress\.https?|network\.(vxlan|wireguard))Port$")
 _ADDRESS_WITH_ZONE = re.compile(
     r'Invalid value: "\[?[0-9a-fA-F]*:[0-9a-fA-F:.]*%[^"\\]*": must be (a valid IP|a valid CIDR|an IP|FIRST-LAST)'
 )
@@ -42,7 +43,9 @@ def established_errors(kind: Kind, obj: Object, causes: Sequence[Cause]) -> tupl
 
 
 def _is_newer_rule(kind: Kind, cause: Cause) -> bool:
-    fields = _INGRESS_FIELDS if kind.kind == "Ingress" else _POD_FIELDS
+    fields = {"Ingress": _INGRESS_FIELDS, "ClusterSettings": _SETTINGS_FIELDS}.get(kind.kind, _POD_FIELDS)
+    if kind.kind == "ClusterSettings" and "must be between" in cause.message:
+        return False
     return bool(fields.match(_INDEX.sub("", cause.field)) or _ADDRESS_WITH_ZONE.match(cause.message))
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
+from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings, without_defaults
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.validation.objects import validate_create
@@ -50,3 +50,18 @@ def test_dns_validation_error_names_the_field(dns: dict[str, Any], field: str, c
     value = {"metadata": {"name": NAME}, "spec": {"dns": dns}}
     (cause,) = validate_create(codec.from_builtins("ClusterSettings", value))
     assert (cause.field, complaint in cause.message) == (field, True), cause.message
+
+
+@pytest.mark.parametrize(
+    ("spec", "field"),
+    [
+        ({"ingress": {"httpPort": 443, "httpsPort": 443}}, "spec.ingress.httpPort"),
+        ({"ingress": {"httpsPort": 80}}, "spec.ingress.httpsPort"),
+        ({"ingress": {"httpPort": 8080, "httpsPort": 8080}}, "spec.ingress.httpsPort"),
+        ({"network": {"vxlanPort": 51821}}, "spec.network.vxlanPort"),
+        ({"network": {"wireguardPort": 4789}}, "spec.network.wireguardPort"),
+    ],
+)
+def test_two_settings_cannot_have_one_port_even_if_it_is_a_default(spec: dict[str, Any], field: str) -> None:
+    settings = codec.from_builtins("ClusterSettings", without_defaults({"metadata": {"name": NAME}, "spec": spec}))
+    assert [each.field for each in validate_create(settings)] == [field]
