@@ -26,6 +26,7 @@ _OPEN_SHARE, _CLOSE_SHARE = 0.05, 0.02  # they differ, so that a rate near the l
 _REQUESTS_MIN, _ERRORS_MIN = 20, 10
 _FAILING_MINUTES_MIN = 3  # one short burst can touch two minutes
 _DOWN_SHARE, _DOWN_MINUTES = 0.9, 2  # the last minute may have only just begun
+_MOST_SHARE = 0.5
 _CACHE_SECONDS = 20.0
 _READ_SECONDS = 1.0  # use the previous results rather than delay the status
 _STALE_SECONDS = 120.0  # after that, judge by the nodes that respond
@@ -49,13 +50,22 @@ def failing_since(rows: Mapping[int, Sequence[int]], points: int, *, was_failing
 
 
 def earlier_share(minutes: Sequence[Sequence[int]]) -> float | None:
-    """Return the worst error rate of the periods that end now, so that a new outage counts in full."""
-    periods = (add_rows(minutes[start:]) for start in range(len(minutes)))
-    return max((each[ERRORS] / each[REQUESTS] for each in periods if each[REQUESTS] >= _REQUESTS_MIN), default=None)
+    """Return the worst error rate of the recent periods that end now, so that a new outage counts in full.
+
+    A quiet site needs a longer period. An outage that may have ended since must not excuse a release that fails most
+    requests, so its rate is limited.
+    """
+    shares: list[float] = []
+    for length in range(1, len(minutes) + 1):
+        counts = add_rows(minutes[-length:])
+        if counts[REQUESTS] >= _REQUESTS_MIN and (length <= _WINDOW_MINUTES or not shares):
+            limit = 1.0 if length <= _DOWN_MINUTES else _MOST_SHARE - _OPEN_SHARE
+            shares.append(min(counts[ERRORS] / counts[REQUESTS], limit))
+    return max(shares, default=None)
 
 
 def has_risen(counts: Sequence[int], earlier: float) -> bool:
-    expected = max(2 * earlier, earlier + _OPEN_SHARE) * counts[REQUESTS]
+    expected = max(min(2 * earlier, _MOST_SHARE), earlier + _OPEN_SHARE) * counts[REQUESTS]
     return counts[REQUESTS] >= _REQUESTS_MIN and counts[ERRORS] >= max(_ERRORS_MIN, expected)
 
 

@@ -28,3 +28,13 @@ def test_the_rate_must_rise_clearly(counts, earlier, expected):
 def test_the_earlier_rate_needs_requests_and_shows_a_new_outage():
     assert earlier_share([(10, 0), (9, 0)]) is None
     assert earlier_share([(10_000, 0), (30, 30), (0, 0)]) == 1
+
+
+@pytest.mark.parametrize("since", [[(100, 0)] * 20, [(1, 0)] * 10, [(0, 0)] * 2])
+@pytest.mark.parametrize("outage", [(1000, 380), (1000, 1000)])
+def test_an_earlier_outage_does_not_excuse_a_release_that_fails_most_requests(outage, since):
+    assert has_risen((100, 51), earlier_share([outage] * 8 + since))
+
+
+def test_an_outage_that_has_ended_does_not_hide_a_small_rise():
+    assert has_risen((200, 20), earlier_share([(1000, 1000)] * 20 + [(100, 0)] * 10))
