@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import trio
 
 from orchestr8.distributions.updates import UpdaterProblem
+from orchestr8.util.listening_sockets import ListeningSocket
 from orchestr8.worker.agent.host.base import (
     FileSystem,
     HostFacts,
@@ -31,6 +32,7 @@ class FakeHost:
 
     ``http`` returns the status for a probe or raises ProbeFailed. ``files`` maps (pod UID, volume) to files.
     ``reaches`` returns whether another host's address responds to pings.
+    ``sockets`` returns what the pod of a process listens on.
     """
 
     def __init__(self, *, boot_id: str = "boot-1", cpu_count: int = 4, memory_bytes: int = 8 * GIB) -> None:
@@ -46,6 +48,7 @@ class FakeHost:
         self.found = HostDevices()
         self.resolver = "nameserver 192.0.2.53\n"
         self.http: Callable[[HttpRequest], int] = lambda request: 200
+        self.sockets: Callable[[int], set[ListeningSocket]] = lambda pid: set()
         self.reaches: Callable[[str], bool] = lambda ip: False
         self._cpu_count = cpu_count
         self._memory_bytes = memory_bytes
@@ -208,6 +211,9 @@ class FakeHost:
         status = self.http(HttpRequest(scheme="tcp", host=host, port=port, path=""))
         if status != 200:
             raise ProbeFailed(f"dial tcp {host}:{port}: connection refused")
+
+    async def listening_sockets(self, pid: int) -> set[ListeningSocket]:
+        return self.sockets(pid)
 
     async def answers_ping(self, ip: str) -> bool:
         await trio.sleep(0.002)

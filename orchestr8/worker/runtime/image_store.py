@@ -24,7 +24,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     """An image on the node.
 
     ``user`` is its default user, or "" for root, ``variables`` holds the names of its environment variables,
-    ``volumes`` the paths of its VOLUME instructions, and ``labels`` its LABELs; only ``find`` sets these four.
+    ``volumes`` and ``ports`` come from VOLUME and EXPOSE, and ``labels`` from LABEL; only ``find`` sets these five.
     ``digest`` is that of the manifest that it was pulled with.
     ``used`` is whether any container uses it; only ``list`` sets it.
     """
@@ -35,6 +35,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     variables: frozenset[str] = frozenset()
     volumes: tuple[str, ...] = ()
+    ports: tuple[int, ...] = ()
     labels: tuple[tuple[str, str], ...] = ()
     digest: str = ""
     used: bool = False

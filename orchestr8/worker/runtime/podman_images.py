@@ -22,7 +22,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 import trio
 
-from orchestr8.api.images.builds import PAUSE_IMAGE, ImageHealthCheck, read_details
+from orchestr8.api.images.builds import PAUSE_IMAGE, ImageHealthCheck, read_details, tcp_ports
 from orchestr8.api.images.names import parse
 from orchestr8.distributions.host import install_command
 from orchestr8.logs import get_logger
@@ -310,6 +310,7 @@ def image(entry: Mapping[str, Any]) -> Image:
         user=str(entry.get("User") or ""),
         variables=frozenset(each.partition("=")[0] for each in (entry.get("Config") or {}).get("Env") or ()),
         volumes=tuple(sorted((entry.get("Config") or {}).get("Volumes") or ())),
+        ports=tcp_ports(list((entry.get("Config") or {}).get("ExposedPorts") or ())),
         labels=tuple(sorted(((entry.get("Config") or {}).get("Labels") or {}).items())),
         digest=str(entry.get("Digest") or ""),
         used=bool(entry.get("Containers")),

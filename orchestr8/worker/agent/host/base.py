@@ -14,6 +14,7 @@ import msgspec
 from orchestr8.distributions.table import DEBIAN
 from orchestr8.distributions.updates import UpdaterProblem
 from orchestr8.errors import Orchestr8Error
+from orchestr8.util.listening_sockets import ListeningSocket
 from orchestr8.worker.agent.host.blobs import BlobStore
 from orchestr8.worker.agent.host.cdi import AdaptedDevices
 from orchestr8.worker.agent.host.devices import HostDevices
@@ -243,6 +244,10 @@ class Host(Protocol):
 
     async def tcp_connect(self, host: str, port: int) -> None:
         """Raise ProbeFailed unless the port accepts a connection."""
+        ...
+
+    async def listening_sockets(self, pid: int) -> set[ListeningSocket]:
+        """Return the TCP sockets that listen in the pod of a process."""
         ...
 
     async def answers_ping(self, ip: str) -> bool:

@@ -25,6 +25,7 @@ from orchestr8.distributions.table import HAPROXY
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
+from orchestr8.util.listening_sockets import ListeningSocket, listening_sockets
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.agent.host import builtin_images, http_probe, measure, proxy_files
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
@@ -173,6 +174,9 @@ class LinuxHost:
         except OSError as error:
             raise ProbeFailed(f"dial tcp {host}:{port}: {http_probe.failure_reason(error)}") from error
         await stream.aclose()
+
+    async def listening_sockets(self, pid: int) -> set[ListeningSocket]:
+        return await self._in_thread(listening_sockets, pid)
 
     async def answers_ping(self, ip: str) -> bool:
         return await ping.is_reachable(ip)

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 
 import msgspec
 import trio
 
+from orchestr8.api.pods.closed_port import ClosedPort
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Probe
 from orchestr8.error_boundary import ErrorBoundary, RetryBackoff, raising
+from orchestr8.errors import Orchestr8Error
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import ProbeFailed
@@ -23,7 +26,13 @@ from orchestr8.worker.agent.pods.addresses import from_label
 from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
-from orchestr8.worker.agent.pods.probes import STARTING, ContainerProbes, ProbeErrored, run_handler
+from orchestr8.worker.agent.pods.probes import (
+    STARTING,
+    ContainerProbes,
+    ProbeErrored,
+    refused_startup_port,
+    run_handler,
+)
 from orchestr8.worker.agent.pods.status_publisher import PodStatusPublisher
 from orchestr8.worker.agent.pods.stop_delay import StopDelay
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
@@ -366,7 +375,23 @@ class PodTask:
     async def _run_probe(self, probe: Probe, container: Container, container_id: str) -> None:
         ip, host, runtime = self._observed.ip, self._context.host, self._context.runtime
         with raising(ProbeErrored, "a probe", ProbeFailed, pod=self.name):
-            await run_handler(probe, container, container_id, ip=ip, host=host, runtime=runtime)
+            try:
+                await run_handler(probe, container, container_id, ip=ip, host=host, runtime=runtime)
+            except ProbeFailed as error:
+                if port := refused_startup_port(probe, container, error):
+                    await self._explain_closed_port(container, port, error)
+                raise
+
+    async def _explain_closed_port(self, container: Container, port: int, error: ProbeFailed) -> None:
+        """Raise ProbeFailed with the ports that are open instead. On the host's network, they are not the pod's."""
+        running = self._observed.latest(container.name)
+        if running is None or not running.pid or self.pod.spec.host_network:
+            return
+        sockets = await self._context.host.listening_sockets(running.pid)
+        with suppress(Orchestr8Error):  # the probe has failed, whatever the runtime's state
+            image = await self._node.images.find(container.image or "") if sockets else None
+            error = ProbeFailed(f"{error.message}; {ClosedPort.of(port, sockets, image.ports if image else ())}")
+        raise error
 
     def _store_probe_state(self, container: Container, state: ProbeState) -> None:
         probes = {**self._observed.probes, container.name: state}

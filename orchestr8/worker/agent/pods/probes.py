@@ -17,6 +17,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.pods.closed_port import without_ports
 from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, PodStatus, Probe
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
 from orchestr8.util.async_programs import in_background
@@ -34,7 +35,7 @@ ReportProbeState = Callable[[ProbeState], None]
 RecordProbeFailure = Callable[[str, str], None]
 STARTING = "Startup probe has not passed yet"  # the start of a message that is no cause for a warning
 _NORMAL_START_SECONDS = 60.0
-_START_MESSAGES_MAX = 5
+_START_MESSAGES_MAX = 12
 _STALL_SECONDS = 0.5
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
 _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
@@ -207,16 +208,18 @@ async def _wait_for_startup(
     probe: Probe, attempt: Attempt, record_failure: RecordProbeFailure, totals: ProbeTotals
 ) -> bool:
     """Return whether the container has started. Failures are expected at first, so only lasting ones are warnings."""
-    counts, reported, warn_at = ProbeCounts(), set[str](), trio.current_time() + _NORMAL_START_SECONDS
+    counts, reported, warn_at = ProbeCounts(), [""], trio.current_time() + _NORMAL_START_SECONDS
     await trio.sleep(probe.initial_delay_seconds or 0)
     while True:
         counts, problem = await _probe_once("Startup", probe, counts, attempt, record_failure, totals)
         if problem and (counts.outcome is False or trio.current_time() >= warn_at):
             record_failure("Startup", f"Startup probe failed: {problem}")
             warn_at = math.inf
-        elif problem and problem not in reported and len(reported) < _START_MESSAGES_MAX and warn_at < math.inf:
-            record_failure("Startup", f"{STARTING}: {problem}")  # `why` explains a slow start with the newest one
-            reported.add(problem)
+        elif problem and problem != reported[-1] and len(reported) <= _START_MESSAGES_MAX:
+            reported.append(problem)
+            # `why` and releases judge a slow start by the newest message, so the last one omits the open ports.
+            text = problem if len(reported) <= _START_MESSAGES_MAX else without_ports(problem)
+            record_failure("Startup", f"{STARTING if warn_at < math.inf else 'Startup probe failed'}: {text}")
         if counts.outcome is not None:
             return counts.outcome
         await trio.sleep(probe.period_seconds or 10)
@@ -306,6 +309,14 @@ async def run_handler(
         await trio.sleep(action.sleep.seconds)
     else:
         raise ProbeFailed("this kind of probe is not supported: use exec, httpGet, tcpSocket or grpc")
+
+
+def refused_startup_port(probe: Probe, container: Container, error: ProbeFailed) -> int | None:
+    """Return the pod's own port if it has refused the startup probe."""
+    action = probe.http_get or probe.tcp_socket
+    if probe != container.startup_probe or action is None or action.host:
+        return None
+    return port_number(container, action.port) if error.message.lower().endswith("connection refused") else None
 
 
 def port_number(container: Container, port: int | str) -> int:

@@ -31,14 +31,13 @@ from orchestr8.compose.from_docker.containers import (
     DockerRestartPolicy,
     DockerVolume,
 )
+from orchestr8.util.listening_sockets import listening_sockets
 
 T = TypeVar("T")
 _DEFAULT_HOST = "unix:///var/run/docker.sock"
 _REQUEST_SECONDS = 120.0
 _SAVE_SECONDS = 3_600.0  # Docker sends nothing until it has assembled the whole archive
 _CONFIG_BYTES_MAX, _CONFIG_FILES_MAX = 2**20, 500
-_LISTENING = "0A"  # include/net/tcp_states.h
-_LOOPBACK_V6 = "00000000000000000000000001000000"
 
 
 class DockerRefused(Failure):
@@ -168,16 +167,8 @@ class EngineClient:
 
 
 def listening_ports(container: DockerContainer) -> set[int]:
-    """Return the TCP ports on which others can reach a running container. Source: proc_net(5)."""
-    ports = set()
-    for table in ("tcp", "tcp6") if container.state.pid else ():
-        with contextlib.suppress(OSError):  # it has just exited, or the host has no IPv6
-            for line in Path(f"/proc/{container.state.pid}/net/{table}").read_text().splitlines()[1:]:
-                _, local, _, state, *_ = line.split()
-                address, _, port = local.partition(":")
-                if state == _LISTENING and address != _LOOPBACK_V6 and not address.endswith("7F"):
-                    ports.add(int(port, 16))
-    return ports
+    """Return the TCP ports on which others can reach a running container."""
+    return {each.port for each in listening_sockets(container.state.pid) if not each.is_loopback}
 
 
 def _error_message(body: bytes) -> str:

@@ -1,0 +1,78 @@
+"""What a container listens on while the port of its startup probe is closed. Pure.
+
+The node appends this to the probe's event, from which users and releases read it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from orchestr8.util.listening_sockets import ListeningSocket
+
+_PORTS_MAX = 20
+_LOOPBACK = "127.0.0.1:"
+_TEXT = re.compile(
+    r"; port (\d{1,5}) is closed to other pods, and the container listens on ([\d.:, ]+|no port)"
+    r"(?:; its image exposes ([\d, ]+))?\Z"
+)
+# Debuggers, JMX, Erlang's port mapper, the databases of an init script, metrics, and the ports that the kernel chooses.
+_SIDE_PORTS = (
+    {2345, 5005, 5678, 5858, 8787, 9003, 9229},
+    {1099, 4369, 9010},
+    {3306, 5432, 6379, 11211, 27017},
+    {2019, 2020, 2112, 6060, 8081, 9001},
+    range(9090, 10_000),
+    range(32_768, 65_536),
+)
+
+
+class ClosedPort(NamedTuple):
+    """``public`` are the ports on which the container accepts other pods, and ``exposed`` those of its image."""
+
+    port: int
+    public: tuple[int, ...] = ()
+    loopback: tuple[int, ...] = ()
+    exposed: tuple[int, ...] = ()
+
+    @classmethod
+    def of(cls, port: int, sockets: Collection[ListeningSocket], exposed: Iterable[int]) -> ClosedPort:
+        def first(ports: Iterable[int]) -> tuple[int, ...]:
+            return tuple(sorted(set(ports), key=lambda each: (each != port, each))[:_PORTS_MAX])
+
+        public = {each.port for each in sockets if not each.is_loopback}
+        return cls(port, first(public), first({each.port for each in sockets} - public), first(exposed))
+
+    @classmethod
+    def parse(cls, message: str) -> ClosedPort | None:
+        if (match := _TEXT.search(message)) is None:
+            return None
+        sockets = re.findall(r"(127\.0\.0\.1:)?(\d{1,5})", match[2])
+        listening = [ListeningSocket(int(port), bool(host)) for host, port in sockets]
+        return cls.of(int(match[1]), listening, map(int, re.findall(r"\d{1,5}", match[3] or "")))
+
+    def __str__(self) -> str:
+        sockets = ", ".join([*map(str, self.public), *(f"{_LOOPBACK}{each}" for each in self.loopback)])
+        exposed = f"; its image exposes {', '.join(map(str, self.exposed))}" if self.exposed else ""
+        return f"port {self.port} is closed to other pods, and the container listens on {sockets or 'no port'}{exposed}"
+
+    def likely_ports(self, served: Collection[int]) -> list[int]:
+        """Return the open ports that may be the application's own. Earlier versions have ``served`` on some."""
+        return [each for each in self.public if each in (*self.exposed, *served) or not _is_side_port(each)]
+
+    def is_wrong(self, served: Collection[int]) -> bool:
+        """A slow starter may open another port first, so a port that the image or an earlier version names stands."""
+        if self.port in (*self.exposed, *self.public, *self.loopback):
+            return False
+        if self.port in served:
+            return any(each in self.exposed and not _is_side_port(each) for each in self.public)
+        return bool(self.likely_ports(served))
+
+
+def without_ports(message: str) -> str:
+    return _TEXT.sub("", message)
+
+
+def _is_side_port(port: int) -> bool:
+    return any(port in each for each in _SIDE_PORTS)
