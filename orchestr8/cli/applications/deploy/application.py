@@ -105,7 +105,7 @@ def deploy_application(
 
     def check_and_release(cluster: Cluster, request: ReleaseRequest) -> None:
         if not follows_project:  # fail before a long upload, and leave no namespace or followed branch behind
-            steps = preview_release(cluster, _before_build(request, deployment)).steps
+            steps = preview_release(cluster, _before_build(request, deployment, stored)).steps
             if steps[0].object["kind"] == "Namespace":
                 ensure_namespace(cluster, sender)
         if source is not None:
@@ -131,12 +131,15 @@ def _image_origin(image: str) -> ApplicationOrigin:
         raise Failure(f"--image: {error.message}", exit_code=2) from error
 
 
-def _before_build(request: ReleaseRequest, deployment: Document | None) -> ReleaseRequest:
-    """Return the request with stand-ins for the image and the port that a build will supply."""
+def _before_build(request: ReleaseRequest, deployment: Document | None, failed: Document | None) -> ReleaseRequest:
+    """Return the request with stand-ins for the image and the port that a build will supply.
+
+    The options of a ``failed`` first release, which the master adds, may need the port too.
+    """
     if (app := request.application).image:
         return request
     image = main_container(deployment)["image"] if deployment else f"localhost/{app.namespace}/{app.name}:unbuilt"
-    details = ImageDetails(architecture="", ports=(_ANY_PORT,)) if app.host or app.health_path else None
+    details = ImageDetails(architecture="", ports=(_ANY_PORT,)) if app.host or app.health_path or failed else None
     return replace(request, application=replace(app, image=image), details=details)
 
 
