@@ -176,6 +176,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``arrival`` is the revision at the request, which orders the operations that wait. ``uses`` is set while the
     operation holds what it has declared (master/operations/arbiter.py).
     ``stops_target`` is set if a release scales its Deployment, ``main_workload``, to zero for the release command.
+    ``is_failing`` is set while a release fails to roll out and migrates nothing, so that a rollback may cancel it.
     ``result`` or ``undo_outcome`` is set before the end if only the check of the pods and sites is left.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
     ``credential_issued_after`` separates the requester's later revocations from earlier ones. It is not part of
@@ -202,6 +203,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     state: Any = None
     stops_target: bool = False
     main_workload: str = ""
+    is_failing: bool = False
     change_cause: str = ""
     arrival: int = 0
     uses: tuple[Use, ...] | None = None

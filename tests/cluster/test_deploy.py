@@ -160,9 +160,16 @@ def test_version_that_responds_with_500_is_undone_or_reported(lab: Lab) -> None:
     shell, host = Shell(lab, "store"), "store.example.org"
     shell.write_application("v1")
     trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
+    wrong = " ".join(shell.run("orchestr8 deploy . --port 3000").stderr.split())
+    assert "the container listens on 8080; its image exposes 8080" in wrong and "deploy with --port 8080" in wrong
+    serve_once = "nc -ll -p 8080 -e sh -c 'read x && touch /hit' & until [ -e /hit ]; do sleep 0.1; done"
+    shell.write_application("v1", start=f"{serve_once}; echo no licence; exit 3")
+    crashed = " ".join(shell.run("orchestr8 deploy . 2>&1").stdout.split())
+    assert "has crashed after it became ready" in crashed and "no licence" in crashed, crashed
+    shell.write_application("v1")
     (shell.directory / "serve").write_text(SERVE.replace("200 OK", "500 Broken"))
     failed = shell.run("orchestr8 deploy . -e COLOR=typo")
-    assert failed.returncode == 1 and "responds with 500. The previous release is still running" in failed.stderr
+    assert failed.returncode == 1 and "responds with 500. The previous release is running again" in failed.stderr
     assert ask(shell.host.ip, host, trust=trust) == (200, "v1 ")
 
     (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK CMD true\n")

@@ -6,6 +6,7 @@ A release gives up on a crashing pod sooner than `apply --wait`, where a pod may
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Callable, Sequence
 
 import trio
@@ -15,19 +16,24 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import InvalidImageName, complete
-from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
+from orchestr8.api.operation import NOTE, TIMED_OUT, WORK_FAILED, operation_command
+from orchestr8.api.pods.closed_port import ClosedPort
 from orchestr8.api.pods.container import Container
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.api.well_known import HAS_SERVED
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import ControllerRevision
 from orchestr8.applications.health import has_failed_health_check
 from orchestr8.applications.plan import ObjectKey
+from orchestr8.master.applications import corrections
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.workloads.revisions import REVISION_LABEL, current_replica_set
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.event_summaries import events_about
+from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.problems import CrashLog, Problem
 from orchestr8.store.view import View
@@ -36,12 +42,13 @@ from orchestr8.util.log_excerpt import EXCERPT_LINES
 _CHECK_SECONDS = 0.5
 _CRASHING_SECONDS = 12.0  # long enough for the node to have restarted the container
 _PERSISTENT_SECONDS = 15.0  # long enough for the node to have retried
+_WRONG_PORT_SECONDS = 10.0  # for a server that opens its ports one after the other
 _MAX_DIAGNOSED_PODS = 3
 _UNHEALTHY = "Unhealthy"
 _PULL_REASONS = ("ErrImagePull", "ImagePullBackOff")
-_CLOSED_PORT = (
-    "the port is still closed. Check --port, and that the application listens on 0.0.0.0 and not on localhost"
-)
+_COPYING = "Copying"
+_SLOW_REASONS = (_UNHEALTHY, "ContainerCreating")  # a pod that is only slow has these too
+_CLIENT_ERROR = re.compile(r"statuscode: 4\d\d\Z")
 
 
 Workload = Deployment | DaemonSet | Job
@@ -109,8 +116,27 @@ def is_backing_off(view: View, pod: Pod, now: dt.datetime) -> bool:
     return problem is not None and (problem.reason in _PULL_REASONS or problem.log is not None)
 
 
+def _served_ports(view: View, namespace: str, name: str) -> set[int]:
+    """Return the ports on which the Deployment's revisions have passed their probes."""
+    deployment = view.get(Deployment, namespace, name)
+    revisions = (
+        (each for each in view.owned_by(deployment.metadata) if isinstance(each, ReplicaSet)) if deployment else ()
+    )
+    served = (each.spec.template.spec for each in revisions if HAS_SERVED in each.metadata.annotations)
+    ports = set()
+    for container in (each for spec in served for each in spec.containers):
+        if (probe := container.startup_probe) and (action := probe.http_get or probe.tcp_socket):
+            named = {each.name: each.container_port for each in container.ports}
+            ports.add(named.get(action.port, 0) if isinstance(action.port, str) else action.port)
+    return ports
+
+
 class StartWatch:
-    """Follows pods that should start. ``subject`` names them in messages, and ``hint`` is the default next step."""
+    """Follows pods that should start. ``subject`` names them in messages, and ``hint`` is the default next step.
+
+    The wait for a ``workload`` gives way to a correction (corrections.py). With ``may_migrate``, its pods may change
+    data while they start.
+    """
 
     def __init__(
         self,
@@ -119,45 +145,100 @@ class StartWatch:
         hint: str,
         workload: Workload | None = None,
         is_unhealthy: Callable[[Pod], bool] = lambda pod: False,
+        *,
+        may_migrate: bool = False,
     ) -> None:
+        self._workload, self._may_migrate = workload, may_migrate
         self._is_unhealthy = is_unhealthy
         self._session, self._subject, self._hint = session, subject, hint
         self._deployment = codec.to_builtins(workload) if isinstance(workload, Deployment) else None
         self._may_read = session.may(Attributes("list", "", "pods", namespace=session.namespace))
-        self._started = self._checked_at = self._since = trio.current_time()
+        self._checked_at = self._since = self._closed_since = trio.current_time()
         self._crashed_at: float | None = None
         self._problem: Problem | None = None
-        self._has_warned = False
+        self._failing_since: float | None = None
+        self._closed: ClosedPort | None = None
+        self._has_explained_wait = False
+        self._loaded_at: dict[str, float] = {}
+        # A rehearsal's copy has no earlier revisions.
+        self._served = (
+            _served_ports(session.view, session.run.operation.namespace, workload.metadata.name) if workload else set()
+        )
+        self._silent_seconds = corrections.silent_start_seconds(pods_of(session.view, workload) if workload else ())
 
-    async def pause(self, pods: Sequence[Pod], state: str, *, is_patient: bool = False) -> None:
+    async def pause(
+        self, pods: Sequence[Pod], state: str, *, is_patient: bool = False, is_migrating: bool = False
+    ) -> None:
         """Wait a moment, or raise OperationFailed. ``state`` describes the wait if no pod has a problem.
 
-        With ``is_patient``, a crash does not count against the pod.
+        With ``is_patient``, a crash does not count against the pod. ``is_migrating`` means that an undo could interrupt
+        the migration of another workload.
         """
         session, now = self._session, trio.current_time()
-        if now - self._checked_at >= _CHECK_SECONDS or session.is_overdue:
+        if is_diagnosed := now - self._checked_at >= _CHECK_SECONDS or session.is_overdue:
             self._diagnose(pods, now)
         problem, self._crashed_at = self._problem, None if is_patient else self._crashed_at
-        if session.is_overdue or self._is_hopeless(now):
+        is_protected = is_migrating or self._is_possibly_migrating(pods)
+        is_failing = self._has_failed_for(corrections.FAILING_SECONDS, now)
+        correction = self._find_correction(pods, now, is_protected=is_protected) if is_diagnosed else ""
+        closed = self._closed if now - self._closed_since >= _WRONG_PORT_SECONDS else None
+        is_wrong_port = closed is not None and closed.is_wrong(self._served) and not is_migrating
+        if session.is_overdue or self._is_hopeless(now) or correction or is_wrong_port:
             if problem is not None and (log := problem.log or self._unhealthy_log(problem, pods)) is not None:
                 await session.print_log(log, f"Last log lines of {log.pod}:", EXCERPT_LINES)
             # A remedy that names the pod is useless once the release has removed it.
             is_about_pod = problem is None or any(each.metadata.name in problem.remedy for each in pods)
-            raise OperationFailed(
-                f"{self._subject} did not start: {problem.cause if problem else state}",
-                self._hint if problem is None or is_about_pod else problem.remedy,
-                TIMED_OUT if session.is_overdue else WORK_FAILED,
-            )
+            message = f"{self._subject} did not start: {self._closed or (problem.cause if problem else state)}"
+            hint = self._advise(self._closed) or (self._hint if problem is None or is_about_pod else problem.remedy)
+            if correction:
+                raise corrections.replaced(message, correction)
+            raise OperationFailed(message, hint, TIMED_OUT if session.is_overdue else WORK_FAILED)
         if problem is None:
             await session.pause(f"starting {self._subject}")
             return
-        is_closed = problem.reason == _UNHEALTHY and "refused" in problem.cause and self._crashed_at is None
-        if is_closed and not self._has_warned and now - self._started >= _PERSISTENT_SECONDS:
-            session.warn(_CLOSED_PORT)
-            self._has_warned = True
-        is_failing = problem.lasting or problem.log is not None
-        step = f"{self._subject} cannot start" if is_failing else f"starting {self._subject}"
-        await session.pause(f"{step}: {problem.cause}")
+        if advice := self._advise(closed):
+            session.warn(f"{closed}. Unless it is still starting, {advice}")
+        is_broken = problem.lasting or problem.log is not None
+        step = f"{self._subject} cannot start" if is_broken else f"starting {self._subject}"
+        cause = f"waiting for port {self._closed.port}" if self._closed else problem.cause
+        await session.pause(f"{step}: {cause}", is_failing=is_failing and not is_protected)
+
+    def _advise(self, closed: ClosedPort | None) -> str:
+        if closed is not None and closed.port in closed.loopback:
+            return "make the server listen on 0.0.0.0, because 127.0.0.1 accepts only connections from its own pod"
+        if closed is None or not (ports := closed.likely_ports(self._served)):
+            return ""
+        later = f", or add `EXPOSE {closed.port}` if that port opens later" * closed.is_wrong(self._served)
+        return f"deploy with --port {' or '.join(map(str, ports))}{later}"
+
+    def _has_failed_for(self, seconds: float, now: float) -> bool:
+        is_rollout = self._workload is not None and self._session.run.is_committed
+        return is_rollout and self._failing_since is not None and now - self._failing_since >= seconds
+
+    def _is_silent(self, pods: Sequence[Pod]) -> bool:
+        """Return whether nothing shows that the pods are more than slow."""
+        if (problem := self._problem) is None or problem.reason not in _SLOW_REASONS:
+            return False
+        if (closed := self._closed) is None:
+            return not _CLIENT_ERROR.search(problem.cause)
+        # The temporary server of an init script fills a volume.
+        is_local = closed.port in closed.loopback and not any(map(claims_of, pods))
+        return not (is_local or closed.likely_ports(self._served))
+
+    def _is_possibly_migrating(self, pods: Sequence[Pod]) -> bool:
+        return self._may_migrate and self._is_silent(pods) and any(map(corrections.is_in_first_start, pods))
+
+    def _find_correction(self, pods: Sequence[Pod], now: float, *, is_protected: bool) -> str:
+        """Return the request that replaces this release now, or ""."""
+        session = self._session
+        patience = self._silent_seconds if self._is_silent(pods) else corrections.REPLACE_SECONDS
+        correction = corrections.find_correction(session) if self._has_failed_for(patience, now) else ""
+        if correction and is_protected and not self._has_explained_wait:
+            self._has_explained_wait = True
+            cancel = operation_command("cancel", session.run.operation.name, session.namespace)
+            reason = "a new pod may be migrating its data"
+            session.run.print(NOTE, f"This release delays {correction}, because {reason}. To stop it: {cancel}")
+        return "" if is_protected else correction
 
     def _is_hopeless(self, now: float) -> bool:
         if (problem := self._problem) is None:
@@ -175,20 +256,35 @@ class StartWatch:
             self._since = now
         if problem is not None and problem.log is not None and self._crashed_at is None:
             self._crashed_at = now
+        if problem is None or problem.reason == _COPYING:
+            self._failing_since = None if self._crashed_at is None else self._failing_since
+        elif self._failing_since is None:
+            self._failing_since = now
+        closed = ClosedPort.parse(problem.cause) if problem and problem.reason == _UNHEALTHY else None
+        if closed != self._closed:
+            self._closed, self._closed_since = closed, now
         self._problem, self._checked_at = problem, now
 
     def _find_problem(self, pod: Pod) -> Problem | None:
         view, node = self._session.view, pod.spec.node_name or ""
+        problem = self._failed_health_check(pod) or pod_problem(view, pod, self._session.deps.clock.now())
         for container in pod.spec.containers if node else ():
-            image = find_loaded_image(view, container.image or "")
-            if image is None or node in loaded_on(image):
+            if (image := find_loaded_image(view, container.image or "")) is None:
+                continue
+            if node in loaded_on(image):
+                if problem and problem.reason in _PULL_REASONS and self._is_just_loaded(node):
+                    return None
                 continue
             if cause := load_failures(image).get(node):
                 return Problem(reason=FAILED, cause=cause, hurts=node, remedy="orchestr8 image list", lasting=True)
             if loaded_on(image) & ready_nodes(view):  # the node may report a failed pull while the copy is slow
                 cause = f"{node} is copying the image"
-                return Problem(reason="Copying", cause=cause, hurts=node, remedy="orchestr8 image list")
-        return self._failed_health_check(pod) or pod_problem(view, pod, self._session.deps.clock.now())
+                return Problem(reason=_COPYING, cause=cause, hurts=node, remedy="orchestr8 image list")
+        return problem
+
+    def _is_just_loaded(self, node: str) -> bool:
+        """A pod that has arrived before its image shows the failed pull until its next attempt."""
+        return trio.current_time() - self._loaded_at.setdefault(node, trio.current_time()) < _PERSISTENT_SECONDS
 
     def _failed_health_check(self, pod: Pod) -> Problem | None:
         """Report a container that has used up its HEALTHCHECK's retries, or that was killed for a probe."""

@@ -25,6 +25,7 @@ from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
 from orchestr8.master.applications.pods import Workload
 from orchestr8.master.applications.record import ReleaseRecord
+from orchestr8.master.applications.references import wait_for_options
 from orchestr8.master.applications.rehearsal.procedure import rehearse, wants_rehearsal
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
@@ -36,6 +37,7 @@ from orchestr8.master.status.operation_checks import record_served
 
 async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, ReleaseSites]:
     """Return the record to commit."""
+    await wait_for_options(session)
     if session.checkout is not None:
         session.request = await with_checkout(session, session.checkout)
     request = session.request

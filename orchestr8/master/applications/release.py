@@ -33,6 +33,7 @@ async def perform_release(run: OperationRun) -> None:
     record, sites = await (_resume(session) if run.is_committed else _commit(session))
     planner = planner_for(session, session.request, record)
     state = record.to_state(planner.steps(record))
+    session.can_return = state.previous.has_served and session.request.up is None
     plan = partial(planner.plan_again, state)
     release = ReleaseContext(
         session=session,

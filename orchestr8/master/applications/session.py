@@ -32,7 +32,8 @@ class ReleaseSession(RequesterApi):
     """One attempt at a release.
 
     With ``keeps_version``, it only changes options, because its source has a version that is held back (holds.py).
-    ``kept_image`` has then replaced the image of the request.
+    ``kept_image`` has then replaced the image of the request. With ``can_return``, an undo leads to a version that
+    has served.
     """
 
     def __init__(self, run: OperationRun, *, is_undoing: bool = False) -> None:
@@ -49,6 +50,7 @@ class ReleaseSession(RequesterApi):
         self.name = self.request.application.name
         self.procfile: ProcfileOptions | None = None
         self.keeps_version, self.kept_image = False, ""
+        self.can_return = False
         self.deadline = 0.0
         self._is_undoing = is_undoing
 
@@ -77,9 +79,12 @@ class ReleaseSession(RequesterApi):
         app = find_application(self.view, self.namespace, self.name)
         return bool(self.request.updates.every_seconds or (app and app.spec.updates.every_seconds))
 
-    async def pause(self, step: str, seconds: float = _POLL_SECONDS) -> None:
+    async def pause(self, step: str, seconds: float = _POLL_SECONDS, *, is_failing: bool = False) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""
         self.run.progress.step(step)
+        is_failing &= self.can_return
+        if is_failing != self.run.operation.status.is_failing:
+            await self.run.write(is_failing=is_failing)
         await trio.sleep(seconds)
         if not self._is_undoing:
             self.run.check_cancelled()
@@ -102,7 +107,8 @@ class ReleaseSession(RequesterApi):
         kind = ".".join(filter(None, (key[0].lower(), self.target(key[0]).kind.group)))
         self.run.print(RESULT, f"{kind}/{key[1]} {verb}")
 
-    async def print_log(self, source: CrashLog, title: str, tail_lines: int) -> None:
+    async def print_log(self, source: CrashLog, title: str, tail_lines: int) -> bool:
+        """Return False if the log is empty."""
         query = {
             "container": source.container,
             "previous": str(source.previous).lower(),
@@ -114,10 +120,11 @@ class ReleaseSession(RequesterApi):
                 log = await self.client.read_log(self.namespace, source.pod, **query)
         except (Orchestr8Error, trio.TooSlowError) as error:
             self.run.print(NOTE, f"The log of {source.pod} is unavailable: {str(error) or 'the node did not respond'}")
-            return
+            return True
         if lines := log.decode(errors="replace").rstrip().splitlines():
             self.print(NOTE, title)
             self.print(POD_LOG, *lines)
+        return bool(lines)
 
     async def clean_up_pod(self, name: str) -> None:
         """Delete a pod if possible, even during a cancellation. It is deleted with the Operation at the latest."""

@@ -17,6 +17,7 @@ from orchestr8.applications.objects import APPLICATION_LABEL, Document
 from orchestr8.applications.site_check import ProxyResult, SiteObstacle
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.applications import corrections
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.typed import as_type
@@ -78,7 +79,7 @@ class ReleaseSites:
 
     async def wait_until_served(self, session: ReleaseSession, host: str) -> tuple[Document, str]:
         """Return the host's report, and the server error with which the application responds, or ""."""
-        previous, since = None, 0.0
+        previous, since, started = None, 0.0, trio.current_time()
         while True:
             report, results = await read_host_report(session, host), dict[str, ProxyResult]()
             obstacle = await self._find_obstacle(host, report, results)
@@ -89,7 +90,11 @@ class ReleaseSites:
                 previous, since = obstacle, trio.current_time()
             if obstacle is None or session.is_overdue or trio.current_time() >= since + obstacle.patience_seconds:
                 break
-            await session.pause(f"waiting for the site: {obstacle.text}", 1.0 if error else _POLL_SECONDS)
+            is_failing = trio.current_time() - started >= corrections.SITE_SECONDS
+            if is_failing and (correction := corrections.find_correction(session)):
+                raise corrections.replaced(f"{report['url']} is not served: {obstacle.text}", correction)
+            step = f"waiting for the site: {obstacle.text}"
+            await session.pause(step, 1.0 if error else _POLL_SECONDS, is_failing=is_failing)
         if obstacle is not None and not error:
             hint = obstacle.hint or f"orchestr8 why ingress/{self._ingress} -n {session.namespace}"
             reason = TIMED_OUT if session.is_overdue else WORK_FAILED

@@ -15,8 +15,10 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.plan import COMPLETED, HEALTHY, STARTED, ObjectKey, PlannedWorkload
+from orchestr8.applications.release_request import RELEASE_COMMAND
 from orchestr8.errors import Conflict
 from orchestr8.master.applications.command import describe_failure
+from orchestr8.master.applications.corrections import has_data, is_in_first_start
 from orchestr8.master.applications.pods import StartWatch, Workload, find_workload, newest_pods, newest_replica_set
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
@@ -83,7 +85,9 @@ class WorkloadWaiter:
             raise TemplateReplaced(name, kind)
         title = self._planned[key].title if key in self._planned else name
         hint = f"orchestr8 why {'deploy' if kind == 'Deployment' else kind.lower()}/{name} -n {session.namespace}"
-        watch = StartWatch(session, title, hint, first, partial(self._is_unhealthy, key))
+        watch = StartWatch(
+            session, title, hint, first, partial(self._is_unhealthy, key), may_migrate=self._may_migrate(first)
+        )
         while True:
             workload = find_workload(session.view, session.namespace, key)
             if workload is None or workload.spec.template != first.spec.template:
@@ -104,7 +108,24 @@ class WorkloadWaiter:
             # A Job limits its own retries, and a service may crash only because another one is still starting.
             is_patient = self.tolerates_crashes or kind == "Job" or bool(starting - {key})
             active = [each for each in pods if not each.has_finished]
-            await watch.pause(active, refusal or _describe(workload, active), is_patient=is_patient)
+            state = refusal or _describe(workload, active)
+            await watch.pause(active, state, is_patient=is_patient, is_migrating=self._is_migrating(key))
+
+    def _may_migrate(self, workload: Workload) -> bool:
+        """Without a release command, an application with data may migrate when it starts."""
+        others = (find_workload(self._session.view, self._session.namespace, key) for key in self._planned)
+        return RELEASE_COMMAND not in workload.metadata.annotations and any(
+            has_data(each.spec.template.spec) for each in (workload, *others) if each
+        )
+
+    def _is_migrating(self, awaited: ObjectKey) -> bool:
+        """Return whether a Job runs, or another service with data is still starting."""
+        return any(
+            pod.status.phase == "Running"
+            if key[0] == "Job"
+            else key != awaited and has_data(pod.spec) and is_in_first_start(pod)
+            for key, pod in self._new_pods()
+        )
 
     async def _check_job(self, job: Job, pods: Sequence[Pod]) -> None:
         failed = find_condition(job, "Failed")

@@ -31,8 +31,8 @@ Each run checks these properties:
 Requests may fail for these reasons, until the first response after the stated end:
 
 - A killed leader or a power cut. Sites: all. End: the host is back, and the running operations have ended.
-- A version that crashes or responds with 500. Sites: its own, once it has started. End: its release has ended, or the
-  owner has deployed again if that release had no pods to try.
+- A version that crashes, hangs or responds with 500. Sites: its own, once it has started. End: its release has ended,
+  or the owner has deployed again if that release had no pods to try.
 - A breaking migration, or a restore of the database. Sites: those that lack their column, and only for that reason.
   End: the owner has deployed again at the end.
 - Scaling to zero, or deleting the application. Sites: its own, or those of the database. End: it is back.
@@ -50,6 +50,7 @@ archive of PostgreSQL, and its masters are not rebooted.
 
 from tests.simulation.combinations import (  # noqa: F401 - actions
     bind_mounts,
+    corrections,
     holds,
     image_volumes,
     previews,

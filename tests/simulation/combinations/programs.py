@@ -41,8 +41,9 @@ def database_of(app: str) -> str:
 class Version:
     """A version of an application, which needs ``column`` in the database.
 
-    ``flaw`` is "crash" (it exits at its start), "500" (every request fails), "migration" (its release command fails) or
-    "". Its release command adds the column. With ``drops_columns`` it also drops those of the other versions.
+    ``flaw`` is "crash" (it exits at its start), "500" (every request fails), "migration" (its release command fails),
+    "hang" (it never opens its port) or "". Its release command adds the column. With ``drops_columns`` it also drops
+    those of the other versions.
     """
 
     app: str
@@ -202,6 +203,9 @@ class Programs:
         if app.version.flaw == "crash":
             app.write("stderr", b"missing library\n")
             return 1
+        if app.version.flaw == "hang":
+            await app.terminated.wait()
+            return 0
         with self.listening(app):
             await app.terminated.wait()
         await trio.sleep(_REQUEST_SECONDS * 1.5)  # it finishes the open requests

@@ -35,6 +35,9 @@ SCENARIOS = [
     "seed=340235 setup=201712 copy=15 shop=command; 0s edit db; 18w cordon w1 20",  # a cordon ends a hold early
     "seed=1 copy=2; 0s rehearse wiki 500; 0s scale db 3 20; 1s open-window w1",  # a copy waits for surplus pods
     "seed=1 copy=2; 0s taint w2 90; 1s edit db; 2s move db",  # a move takes a starting pod to a tainted node
+    # a correction waits until the release that it corrects has timed out
+    "seed=1 copy=2; 0s correct shop edit; 0s correct wiki rollback",
+    "seed=2 copy=2 shop=command; 0s push good; 40s correct-by-push; 0s correct wiki deploy",
     # an edit keeps the zero replicas of a migration
     "seed=1 copy=2; 0s deploy shop adds; 4s deploy shop adds; 2s apply-app shop adds",
 ]

@@ -224,6 +224,11 @@ def undo_rollouts(
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
     changed: list[ResourceRef] = []
     for item in items:
+        # The undo of a failing release is the way back to the previous one, so a second step would go too far.
+        may_cancel = not (dry_run or with_data) and (item.resource.is_application or item.resource.kind == "Deployment")
+        asks = interactive and not yes
+        if may_cancel and operations.cancel_failing_releases(cluster, item, asks=asks) and not to_revision:
+            continue
         if is_kubectl_form and not (with_data or interactive or item.resource.is_application):
             _roll_back(cluster, item, to_revision, dry_run=dry_run)
             changed.append(item)
@@ -242,7 +247,7 @@ def undo_rollouts(
         if with_data:
             names = rewind(cluster, request, dry_run=dry_run, yes=yes)["restarted"]
         else:
-            plan = roll_out(cluster, request, dry_run=dry_run, asks=interactive and not yes, shows_diff=interactive)
+            plan = roll_out(cluster, request, dry_run=dry_run, asks=asks, shows_diff=interactive)
             names = [each["workload"] for each in plan["templates"]]
         changed += workloads_among(cluster, names, item.namespace)
     if wait and not dry_run:

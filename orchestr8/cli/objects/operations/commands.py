@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import click
 
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
 from orchestr8.api.operation import PLURAL
 from orchestr8.cli.objects.operations.progress import RECONNECT_LIMIT_SECONDS, operation_path, run_with_progress
-from orchestr8.cli.objects.operations.releases import print_site, resolve_operations
+from orchestr8.cli.objects.operations.releases import print_site, resolve_operations, unfinished_releases
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.output.failures import NOT_FOUND, Failure
-from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.cli.output.wrapping import confirm, echo
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import Conflict, Forbidden
 from orchestr8.util.terminal_text import sanitized
 
@@ -59,6 +61,19 @@ def cancel(cluster: Cluster, what: str) -> None:
             denial = error
     if denial is not None:
         raise denial
+
+
+def cancel_failing_releases(cluster: Cluster, item: ResourceRef, *, asks: bool) -> bool:
+    """Undo an application's release that fails to roll out, and drop those behind it. Return whether there was one."""
+    found = []
+    with contextlib.suppress(Forbidden):
+        found = unfinished_releases(cluster, item.namespace, item.name)
+    if not (found and found[0].get("status", {}).get("isFailing")):
+        return False
+    echo(f"The release {found[0]['metadata']['name']} is failing to roll out.", err=True)
+    if asks:
+        confirm("Cancel it, and return to the previous release?", err=True)
+    return [_cancel_operation(cluster, item.namespace, each["metadata"]["name"]) for each in reversed(found)][-1]
 
 
 def _cancel_operation(cluster: Cluster, namespace: str, name: str) -> bool:

@@ -17,6 +17,7 @@ from orchestr8.master.applications.carry_over import carry_over_files
 from orchestr8.master.applications.claims import check_claims
 from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.record import ReleaseRecord
+from orchestr8.master.applications.references import check_options, check_references
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoStep
@@ -61,14 +62,16 @@ class Planner(abc.ABC):
 
     async def check(self, plan: ReleasePlan) -> CheckedPlan:
         """Guard the data, and send every change as a dry run."""
+        check_options(self.api, self.request.application)
         check_calls(self.api.view, self.api.namespace, self.request.application.calls or ())
         manifests = (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in plan.live)
         new = [codec.from_builtins(CLAIM, each) for each in manifests]
         used = sorted({name for each in plan.workloads for name in claims_in(each.objects[-1])})
         restored = await self._check_claims(new, used)
-        results = await dry_run(self.api, plan, self.where)
-        self.api.warn(*self.warnings(plan, list(results.values())))
-        return CheckedPlan(plan, results, restored)
+        checked = CheckedPlan(plan, await dry_run(self.api, plan, self.where), restored)
+        check_references(self.api, checked)
+        self.api.warn(*self.warnings(plan, list(checked.results.values())))
+        return checked
 
     async def carry_over_files(self, session: ReleaseSession, checked: CheckedPlan) -> bool:
         """Save the files that would go with the old pods. Return whether that has made the plan outdated."""

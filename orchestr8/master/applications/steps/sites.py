@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+import trio
 from msgspec.structs import replace
 
 from orchestr8.api.operation import RESULT
@@ -12,11 +14,17 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import HostChange, ingress_hosts, removes_host
 from orchestr8.applications.objects import Document
 from orchestr8.master.applications import rollout
-from orchestr8.master.applications.pods import main_container_of
+from orchestr8.master.applications.pods import find_workload, main_container_of, newest_pods
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.applications.state import ReleaseContext, ReleaseStep
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.status.problems.cluster import pod_problem
+from orchestr8.problems import CrashLog, Problem
+from orchestr8.util.async_programs import in_background
+from orchestr8.util.log_excerpt import EXCERPT_LINES
+
+_CRASH_POLL_SECONDS = 0.5
 
 
 class WriteSiteEarly(ReleaseStep):
@@ -62,8 +70,9 @@ class CheckSite(ReleaseStep):
         session, state, sites = release.session, release.state, release.sites
         if not sites.host or _is_scaled_to_zero(release):
             return
-        added = await self._check_added_hosts(release)
-        report, server_error = await sites.wait_until_served(session, sites.host)
+        async with _failing_on_crash(release):
+            added = await self._check_added_hosts(release)
+            report, server_error = await sites.wait_until_served(session, sites.host)
         session.warn(*report["problems"][state.ingress])
         if server_error and state.restarted and not _has_health_check(release):
             message = f"{session.name} has started, but {server_error}"
@@ -103,6 +112,34 @@ class PrintAddress(ReleaseStep):
             address = f"{main.metadata.name}.{session.namespace}:{ports[0].container_port}"
             text = f"Pods can reach it at {address}. To serve HTTPS, add --host."
         session.run.print(RESULT, text)
+
+
+@asynccontextmanager
+async def _failing_on_crash(release: ReleaseContext) -> AsyncIterator[None]:
+    """The proxies hold requests while no pod is ready, so the check would notice a crash only after a minute."""
+    session, state, crashes = release.session, release.state, list[Problem]()
+
+    async def watch() -> None:
+        while state.main_key in state.restarted and not crashes:
+            await trio.sleep(_CRASH_POLL_SECONDS)
+            view = session.view
+            main = find_workload(view, session.namespace, state.main_key)
+            pods = newest_pods(view, main) if main else []
+            if not any(each.is_ready for each in pods):
+                problems = (pod_problem(view, each, session.deps.clock.now()) for each in pods[:1])
+                crashes.extend(each for each in problems if each and each.log)
+        if crashes:
+            scope.cancel()
+
+    with trio.CancelScope() as scope:
+        async with in_background(watch):
+            yield
+    for crash in crashes:
+        if log := crash.log:
+            title = f"Last log lines of {log.pod}:"
+            if not await session.print_log(log, title, EXCERPT_LINES):  # the first restart is immediate
+                await session.print_log(CrashLog(log.pod, log.container, previous=True), title, EXCERPT_LINES)
+        raise OperationFailed(f"{state.main} has crashed after it became ready: {crash.cause}")
 
 
 def _is_scaled_to_zero(release: ReleaseContext) -> bool:

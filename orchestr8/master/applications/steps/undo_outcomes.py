@@ -15,6 +15,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.plan import PlannedWorkload
 from orchestr8.master.applications.last_served import has_served
+from orchestr8.master.applications.pods import newest_pods
 from orchestr8.master.applications.rollout import wait_for_service_rules
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import UndoStep
@@ -123,7 +124,8 @@ class WaitForPrevious(UndoStep):
             if other and other.spec.replicas and not other.status.available_replicas:
                 return f"The previous release is in place, but {name} has no ready pod"
         recreates = any(each.spec.strategy and each.spec.strategy.type == "Recreate" for each in deployments)
-        return RUNNING_AGAIN if self.was_stopped or (self.restored and recreates) else STILL_RUNNING
+        has_returned = self.restored and (recreates or any(_has_only_new_pods(session, each) for each in deployments))
+        return RUNNING_AGAIN if self.was_stopped or has_returned else STILL_RUNNING
 
 
 class WaitForPreviousServices(WaitForPrevious):
@@ -136,6 +138,13 @@ class WaitForPreviousServices(WaitForPrevious):
         awaited = [each for each in self.workloads if await _should_serve(session, each)]
         services = [PlannedWorkload(title=each.metadata.name, objects=[codec.to_builtins(each)]) for each in awaited]
         return await self._wait(session, WorkloadWaiter(session, services, [each.key for each in services]), awaited)
+
+
+def _has_only_new_pods(session: ReleaseSession, previous: Deployment) -> bool:
+    """The old pods stop once the new ones are ready, even if those fail a moment later."""
+    live = session.view.get(Deployment, session.namespace, previous.metadata.name)
+    pods, began = newest_pods(session.view, live) if live else [], session.run.operation.obj.metadata.created_seconds
+    return bool(pods) and all(each.metadata.created_seconds > began for each in pods)
 
 
 async def _should_serve(session: ReleaseSession, previous: _Server) -> bool:
