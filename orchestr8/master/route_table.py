@@ -11,6 +11,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.dashboard import join_token
 from orchestr8.master.dashboard.sessions import BrowserSessions
+from orchestr8.master.grants import route as grants
 from orchestr8.master.history import route as history_route
 from orchestr8.master.history import workload_revisions
 from orchestr8.master.history.recorder import History
@@ -79,6 +80,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "operations": operations.answer,
     "usage": usage_history.answer,
     "join-token": join_token.answer,
+    "grants": grants.answer,
     "sources": sources.answer,
     "wake": sources.wake,
     "ingress-certificates": certificates_route.answer,

@@ -40,7 +40,7 @@ AREAS = {
     ),
     "connections": Area(
         "rpc pki master/trust cli/access/certificates cli/hosts/setup/join.py cli/hosts/setup/enrollment.py "
-        "cli/hosts/setup/token.py",
+        "cli/hosts/setup/token.py master/grants",
         "integration/rpc integration/pki simulation/cluster cluster/trust cluster/faults/test_versions.py demo "
         "cluster/test_bad_input.py cluster/test_bootstrap.py cluster/test_certificates.py",
     ),

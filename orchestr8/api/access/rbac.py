@@ -18,6 +18,8 @@ from orchestr8.api.validation.metadata import check_selector
 
 GROUP = "rbac.authorization.k8s.io"
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"  # "false" preserves edits to a default role
+DEVELOPER_ROLE = "orchestr8:developer"
+EDITING_ROLES = ("edit", "admin", DEVELOPER_ROLE)  # they can create pods, but cannot change a Pod Security level
 AGGREGATE_TO = f"{GROUP}/aggregate-to-"  # label that aggregates a ClusterRole into admin, edit or view
 
 

@@ -14,6 +14,7 @@ from orchestr8.cli.access.local_master import (
     local_authorities,
     local_master_settings,
     new_administrator,
+    new_developer,
     record_issued,
 )
 from orchestr8.cli.options.arguments import option_value
@@ -27,6 +28,7 @@ from orchestr8.client.access import default_kubeconfig
 Examples (on a master, as root):
   orchestr8 kubeconfig -o ~/.kube/config      # For this host and emergencies; needs no role binding
   orchestr8 kubeconfig --admin jo -o jo.yaml  # For an administrator whose access you can revoke
+  orchestr8 kubeconfig --developer jo -n shop # For a user who deploys and rewinds in one namespace
   orchestr8 kubeconfig --viewer jo > jo.yaml  # For a user with read-only access
   orchestr8 kubeconfig --user jo --group dev  # For a user whose permissions come from roles
   orchestr8 kubeconfig --user jo -n shop      # The same, with shop as the default namespace
@@ -36,10 +38,13 @@ Examples (on a master, as root):
 @click.option(
     "--admin", metavar="NAME", help="Issue it for an administrator (undo with `orchestr8 certificate revoke`)."
 )
+@click.option(
+    "--developer", metavar="NAME", help="Issue it for a developer of the namespace, which is created if needed."
+)
 @click.option("--viewer", metavar="NAME", help="Issue it for a user who can read everything except Secrets.")
 @click.option("--user", metavar="NAME", help="Issue it for a user whose permissions come from role bindings.")
 @click.option("--group", "groups", multiple=True, metavar="NAME", help="Group to add the user to.")
-@click.option("-n", "--namespace", metavar="NAME", help="Default namespace of the kubeconfig; grants no permissions.")
+@click.option("-n", "--namespace", metavar="NAME", help="Default namespace; only --developer grants access to it.")
 @click.option(
     "--server",
     "servers",
@@ -59,6 +64,7 @@ Examples (on a master, as root):
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="Configuration file of this master.")
 def kubeconfig(
     admin: str | None,
+    developer: str | None,
     viewer: str | None,
     user: str | None,
     groups: tuple[str, ...],
@@ -74,12 +80,14 @@ def kubeconfig(
 
     from orchestr8.pki import certificates, kubeconfig_file
 
-    if len([each for each in (admin, viewer, user) if each]) > 1 or (groups and not user):
-        raise click.UsageError("specify one of --admin, --viewer and --user; --group requires --user")
+    if len([each for each in (admin, developer, viewer, user) if each]) > 1 or (groups and not user):
+        raise click.UsageError("specify one of --admin, --developer, --viewer and --user; --group requires --user")
     if namespace is None:
         namespace = option_value("namespace")  # it may also come before the command
     if namespace is not None and not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", namespace):
         raise click.UsageError(f"--namespace {namespace!r} is invalid: use up to 63 lower-case letters, digits and '-'")
+    if developer is not None and not (developer and namespace):
+        raise click.UsageError("--developer needs a name and a namespace, as in: --developer jo -n shop")
     with reporting_errors(api_hints=False):
         settings = local_master_settings(config, data_dir)
         if file is not None and not force and _has_content(file) and not kubeconfig_file.is_users_own(file):
@@ -87,6 +95,8 @@ def kubeconfig(
         subject = certificates.viewer(viewer) if viewer else certificates.person(user, groups) if user else None
         if admin:
             subject = new_administrator(settings, admin)
+        if developer and namespace:
+            subject = new_developer(settings, developer, namespace)
         is_own = file is not None and file.resolve() == default_kubeconfig().resolve()
         document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
         if namespace:

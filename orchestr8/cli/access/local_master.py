@@ -236,6 +236,25 @@ def new_administrator(settings: MasterSettings, name: str) -> certificates.Certi
     return subject
 
 
+def new_developer(settings: MasterSettings, name: str, namespace: str) -> certificates.CertificateSubject:
+    """Prepare the namespace, bind the developer unless that is done, and return the subject. Raises API errors."""
+    from orchestr8.api.access.rbac import DEVELOPER_ROLE, GROUP
+    from orchestr8.cli.objects.create.grants import prepare_grant
+    from orchestr8.pki import certificates
+
+    subject, path = certificates.person(name), f"/apis/{GROUP}/v1/namespaces/{namespace}/rolebindings"
+    role = {"kind": "ClusterRole", "apiGroup": GROUP, "name": DEVELOPER_ROLE}
+    member = {"kind": "User", "apiGroup": GROUP, "name": name}
+    binding = {"metadata": {"generateName": "developer-"}, "roleRef": role, "subjects": [member]}
+    with _api(settings) as api:
+        prepare_grant(api, namespace, binding)
+        if not any(
+            each["roleRef"] == role and member in (each.get("subjects") or ()) for each in api.get(path)["items"]
+        ):
+            api.request("POST", path, binding)
+    return subject
+
+
 def _administrator_binding(name: str) -> str:
     from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
 

@@ -4,16 +4,22 @@ import { api, field, fill, h, may, notice, path } from "../lib/ui.js";
 import { select } from "./inputs.js";
 
 const RBAC = "rbac.authorization.k8s.io";
+export const DEVELOPER_ROLE = "orchestr8:developer";
+const EDITING_ROLES = ["edit", DEVELOPER_ROLE, "admin"];
 const COMMON_ROLES = {
   view: "read applications, but not Secrets",
-  edit: "deploy applications; root on the nodes",
-  admin: "edit, and grant roles; root on the nodes",
+  edit: "deploy applications",
+  [DEVELOPER_ROLE]: "edit, rehearse and rewind",
+  admin: "develop, and grant roles",
   "orchestr8:viewer": "read everything but Secrets",
   "cluster-admin": "full control",
 };
 const ROOT_WARNING =
   "This role is root on the nodes: it can create pods, and a pod can mount the files of its node. Grant it only to " +
-  "people whom you trust with the whole cluster, unless a Pod Security level restricts the namespace.";
+  "people whom you trust with the whole cluster.";
+export const LEVEL_NOTE =
+  "The namespace gets the Pod Security level baseline, unless its level is stricter. This keeps its pods away from " +
+  "the hosts.";
 
 export const isBuiltIn = ({ metadata }) => Boolean(metadata.labels?.["kubernetes.io/bootstrapping"]);
 
@@ -40,16 +46,33 @@ export async function roleChooser(page) {
     ...(isClusterWide ? [["", "Whole cluster"]] : []),
   ]);
   const warning = h("div");
-  role.onchange = () => {
-    fill(warning, ["edit", "admin", "cluster-admin"].includes(role.value) && notice("warn", ROOT_WARNING));
+  const explain = () => {
+    const isEditing = EDITING_ROLES.includes(role.value);
+    const isRoot = role.value === "cluster-admin" || (isEditing && !scope.value);
+    fill(warning, isRoot ? notice("warn", ROOT_WARNING) : isEditing && h("p", { class: "muted" }, LEVEL_NOTE));
   };
-  const grant = (subject, query = "") =>
-    api.post(path(scope.value ? "RoleBinding" : "ClusterRoleBinding", scope.value) + query, {
-      metadata: { generateName: `${role.value}-${subject.name}-`.toLowerCase().replace(/[^a-z0-9]+/g, "-") },
-      roleRef: { apiGroup: RBAC, kind: "ClusterRole", name: role.value },
-      subjects: [subject],
-    });
+  role.onchange = explain;
+  scope.onchange = explain;
+  const grant = (subject, query = "") => bindRole(role.value, scope.value, subject, query);
   return { fields: [field("Role", role), field("Scope", scope), warning], grant };
+}
+
+/** Binds a ClusterRole in a namespace, or everywhere, and resolves to what the masters have to say about it. */
+export async function bindRole(role, namespace, subject, query = "") {
+  const binding = {
+    metadata: { generateName: `${role}-${subject.name}-`.toLowerCase().replace(/[^a-z0-9]+/g, "-") },
+    roleRef: { apiGroup: RBAC, kind: "ClusterRole", name: role },
+    subjects: [subject],
+  };
+  const isConfined = namespace && EDITING_ROLES.includes(role);
+  const { notes, warnings } = isConfined
+    ? await api.post(`/orchestr8/v1/grants/${encodeURIComponent(namespace)}${query}`, binding)
+    : { notes: [], warnings: [] };
+  // The masters have already made the dry run, and a developer's namespace may not exist yet.
+  if (!(isConfined && query)) {
+    await api.post(path(namespace ? "RoleBinding" : "ClusterRoleBinding", namespace) + query, binding);
+  }
+  return [...notes, ...warnings.map((each) => `Note that ${each}.`)];
 }
 
 /** Returns a subject's name as the API server authenticates it. */

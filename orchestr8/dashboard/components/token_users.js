@@ -1,7 +1,7 @@
 // Manages users who log in with a token. Each user is a ServiceAccount.
 
 import { action, api, dialog, field, h, path, table } from "../lib/ui.js";
-import { revoke, roleChooser, subjectName } from "./grants.js";
+import { bindRole, DEVELOPER_ROLE, LEVEL_NOTE, revoke, roleChooser, subjectName } from "./grants.js";
 import { select, textArea, textInput } from "./inputs.js";
 import { ageColumn, textColumn } from "./object_parts.js";
 
@@ -27,8 +27,28 @@ export const addUserButton = (page) =>
   action("Add user", {
     need: [{ verb: "create", ...ACCOUNTS }, CREATE_TOKEN],
     primary: true,
-    run: () => addUser(page),
+    run: async () => addUser(page, "Add user", await roleChooser(page)),
   });
+
+export const addDeveloperButton = (page) =>
+  action("Add developer", {
+    need: [{ verb: "create", ...ACCOUNTS }, CREATE_TOKEN],
+    run: () => addUser(page, "Add developer", namespaceChooser(page)),
+  });
+
+/** Has the same result as `roleChooser`, for a developer. */
+function namespaceChooser(page) {
+  const title = "Lower-case letters, digits and hyphens.";
+  const input = textInput({ required: true, pattern: "[a-z0-9]([a-z0-9\\-]*[a-z0-9])?", title, value: page.namespace });
+  const about = "A developer can deploy, rehearse, read logs and rewind, but cannot read your git logins or purge data.";
+  return {
+    fields: [
+      field("Namespace", input, "It is created if it does not exist."),
+      h("p", { class: "muted" }, `${about} ${LEVEL_NOTE}`),
+    ],
+    grant: (subject, query = "") => bindRole(DEVELOPER_ROLE, input.value, subject, query),
+  };
+}
 
 export function userTable(viewer) {
   const buttons = (account) =>
@@ -46,11 +66,11 @@ export function userTable(viewer) {
   });
 }
 
-async function addUser(page) {
+async function addUser(page, title, { fields, grant }) {
   const hint = "Lower-case letters, digits, dots and hyphens.";
   const input = textInput({ required: true, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?", title: hint });
   const lifetime = lifetimeSelect();
-  const { fields, grant } = await roleChooser(page);
+  let notes = [];
   const run = async () => {
     const name = input.value;
     if (name === "default") throw new Error("The name default is reserved. Choose another name.");
@@ -61,13 +81,13 @@ async function addUser(page) {
       });
     }
     await api.post(accountPath(), { metadata: { name } });
-    await grant({ ...ACCOUNTS, name });
+    notes = await grant({ ...ACCOUNTS, name });
   };
   const body = [field("Name", input, hint), fields, field("Token lifetime", lifetime)];
-  if (await dialog({ title: "Add user", body, submit: "Add", run })) await showNewToken(input.value, lifetime.value);
+  if (await dialog({ title, body, submit: "Add", run })) await showNewToken(input.value, lifetime.value, notes);
 }
 
-async function showNewToken(name, days) {
+async function showNewToken(name, days, notes = []) {
   const { status } = await api.post(accountPath(name, "token"), { spec: { expirationSeconds: days * DAY_SECONDS } });
   const token = textArea({ rows: 6, readonly: true, value: status.token, onfocus: () => token.select() });
   const expiry = new Date(status.expirationTimestamp).toLocaleString();
@@ -76,6 +96,7 @@ async function showNewToken(name, days) {
     body: [
       h("p", `Send this token to ${name} privately. To log in, they paste it at ${location.origin}/ui/.`),
       field("Token", token, `It expires on ${expiry}, and will not be shown again.`),
+      ...notes.map((each) => h("p", each)),
     ],
   });
 }

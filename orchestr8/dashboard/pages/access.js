@@ -3,7 +3,7 @@
 import { isBuiltIn, revoke, roleChooser, subjectName } from "../components/grants.js";
 import { fieldRow, select, textInput } from "../components/inputs.js";
 import { listOrReason, scopeOption, textColumn } from "../components/object_parts.js";
-import { addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
+import { addDeveloperButton, addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
 import {
   action,
   api,
@@ -32,6 +32,7 @@ export default async function (page) {
   const need = { verb: "create", kind: "RoleBinding", namespace };
   page.actions(
     action("Grant role", { need, run: () => grantRole(page), done: "The role was granted." }),
+    addDeveloperButton(page),
     addUserButton(page),
   );
   const refusal = await missingPermission({ ...need, verb: "list" });
@@ -40,7 +41,9 @@ export default async function (page) {
   const [roles, users] = await Promise.all([rolesSection(page), usersSection(page)]);
   const certificates = section(
     "Certificate users",
-    h("p", "For the command line, issue a kubeconfig as root on a master, and then grant its user a role here."),
+    h("p", "For the command line, issue a kubeconfig as root on a master. This gives a developer a namespace:"),
+    command("orchestr8 kubeconfig --developer NAME -n NAMESPACE -o NAME.yaml"),
+    h("p", "For any other role, issue a kubeconfig without permissions, and then grant the role here:"),
     command("orchestr8 kubeconfig --user NAME -o NAME.yaml"),
     h("p", "To lock the user out:"),
     command("orchestr8 certificate revoke NAME"),

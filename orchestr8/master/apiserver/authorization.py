@@ -4,6 +4,8 @@ All permissions come from bindings, including those of ``orchestr8:viewers`` and
 none. The bindings are indexed by subject, and the index is cached until a binding or role changes, so a request only
 looks up its own user and groups. Rule matching is in api/access/rules.py, and the default roles are in
 controllers/cluster/default_roles.py.
+
+A namespace's bindings also apply in its previews and rehearsals. They are not copied, so access to both ends together.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from itertools import islice
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import kinds
+from orchestr8.api import kinds, operation
 from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
 from orchestr8.api.pods.pod import Pod
@@ -24,6 +26,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.controllers.cluster.default_roles import ROLES, cluster_role, cluster_role_bindings
 from orchestr8.master.nodes.assignments import needed_objects, registry_secrets
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.copy_records import find_original
 from orchestr8.pki.bearer_tokens import account_user
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.pki.signers import NODE
@@ -58,7 +61,7 @@ def check(identity: Identity, attributes: Attributes, view: View, explanation: s
         denial = denial_message(identity, attributes, view) + _suggest_namespace(identity, attributes, view)
         raise Forbidden(f"{explanation}: {denial}" if explanation else denial)
     nameless = msgspec.structs.replace(attributes, name="")
-    if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
+    if wanted.resource and any(grant.allows(nameless) for grant in _bound_grants(identity, wanted.namespace, view)):
         if len(allowed) >= _CACHE_ENTRIES:
             allowed.clear()
         if len(repr(key)) + len(wanted.namespace) <= _CACHE_ENTRY_CHARS:
@@ -189,18 +192,33 @@ def _index(key: _Rules) -> RuleIndex:
 
 # Administrators keep their permissions regardless of roles and bindings, so that they can always repair those.
 _ADMIN_GRANT = Grant(ROLES["cluster-admin"].rules, f"member of {ADMINS}")
+_DELETE_COPY = Grant(
+    (PolicyRule(api_groups=("",), resources=("namespaces",), verbs=("delete",)),), "permission to create this copy"
+)
+_CREATE_OPERATIONS = Attributes("create", operation.GROUP, operation.PLURAL)
 _KINDS = frozenset({"ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"})
 _SubjectKey = tuple[str, str, str]  # User or Group, name, namespace ("" for cluster-wide)
 
 
 def grants(identity: Identity, namespace: str, view: View) -> Iterator[Grant]:
     """Yield every grant that applies to a request in ``namespace``, or to a cluster-scoped request if it is ""."""
+    yield from _bound_grants(identity, namespace, view)
+    if namespace and (original := find_original(view, namespace)):
+        inherited = list(_bound_grants(identity, original, view, cluster_wide=False))
+        yield from inherited
+        if any(each.allows(_CREATE_OPERATIONS) for each in inherited):
+            yield _DELETE_COPY  # which is how a preview gets fresh data
+
+
+def _bound_grants(identity: Identity, namespace: str, view: View, *, cluster_wide: bool = True) -> Iterator[Grant]:
+    """Yield the grants that depend only on roles and bindings, so that a decision can be cached until those change."""
     if ADMINS in identity.groups:
         yield _ADMIN_GRANT
         return
     by_subject = view.derived(_KINDS, _by_subject)
     for kind, name in (("User", identity.user), *(("Group", group) for group in identity.groups)):
-        yield from by_subject.get((kind, name, ""), ())
+        if cluster_wide:
+            yield from by_subject.get((kind, name, ""), ())
         if namespace:
             yield from by_subject.get((kind, name, namespace), ())
 

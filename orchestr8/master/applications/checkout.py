@@ -43,6 +43,7 @@ from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.sources.followed import check_same_kind, served_hosts
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
+from orchestr8.master.sources.logins import read_protected_login
 from orchestr8.master.sources.pushed_hosts import check_pushed_hosts
 from orchestr8.master.sources.reader import guard_for
 from orchestr8.master.sources.record import SourceFailure, application_remedy
@@ -79,7 +80,9 @@ async def with_checkout(session: ReleaseSession, checkout: GitCheckout) -> Relea
 
 async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> ReleaseRequest:
     run, deps = session.run, session.deps
-    credentials = await _read_secret(session, checkout, checkout.spec.secret) if checkout.spec.secret else {}
+    credentials = read_protected_login(session.view, checkout.secrets_namespace, checkout.spec) or (
+        await _read_secret(session, checkout, checkout.spec.secret) if checkout.spec.secret else {}
+    )
     secrets = await _read_build_secrets(session, checkout)
     guard = guard_for(deps, run.requester, (deps.cluster_cidr, deps.service_cidr))
     run.progress.step(f"fetching commit {checkout.commit[:7]}")

@@ -67,7 +67,11 @@ def already_exists(name: str) -> AlreadyExists:
 
 async def perform_clone(run: OperationRun) -> None:
     session = CloneSession(run)
-    check_may_clone(session.view, run.requester, session.source, session.copy)
+    if session.is_managed:
+        action = "a rehearsal" if session.parameters.rehearsal else "a preview"
+        check_may_clone(session.view, run.requester, session.source, action=action)
+    else:
+        check_may_clone(session.view, run.requester, session.source, session.copy)
     if run.is_committed:
         await _wait_for_quiet(session)
     if session.parameters.from_backup and not run.is_committed:
@@ -217,6 +221,7 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
         rehearsal=parameters.rehearsal or "",
     )
     await propose_steps(deps, lambda view: record.write_step(view, copy, deps.names.uid()))
+    await deps.store.read_barrier()  # the requester's access to the copy may depend on the record
 
 
 async def _wait_for_pods(session: CloneSession) -> list[str]:

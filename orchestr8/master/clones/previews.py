@@ -31,7 +31,7 @@ from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
 from orchestr8.master.clones.calls import describe_missing_calls
 from orchestr8.master.clones.host_names import first_own_host
-from orchestr8.master.clones.record import PreviewOf, find_copy
+from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.request import CLONE, CloneParameters
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.operations.route import new_operation, operation_spec
@@ -44,6 +44,7 @@ from orchestr8.master.sources.record import BranchPreview, Source
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.concealment import reveal
+from orchestr8.master.state.copy_records import PreviewOf
 from orchestr8.master.storage.snapshots.sources import volume_of_claim
 from orchestr8.store.view import View
 

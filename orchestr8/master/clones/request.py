@@ -6,16 +6,20 @@ from typing import Annotated
 
 import msgspec
 
+from orchestr8.api.access.rbac import DEVELOPER_ROLE
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import PointInTime
 from orchestr8.applications.clone_selection import CopiedPart
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import check
-from orchestr8.master.clones.record import PreviewOf
+from orchestr8.master.state.copy_records import PreviewOf, find_original
 from orchestr8.store.view import View
 
 CLONE = "NamespaceClone"
+NEEDS_ADMINISTRATOR = (
+    "a clone needs a role such as cluster-admin, because it copies objects and data into a new namespace"
+)
 _YEAR_SECONDS = 365 * 86_400
 
 
@@ -46,24 +50,19 @@ class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
     images: dict[str, str] | msgspec.UnsetType = msgspec.UNSET  # replacements for tags that may have moved
 
 
-def to_delete_namespace(name: str) -> Attributes:
-    return Attributes("delete", resource="namespaces", namespace=name, name=name)
-
-
-def describe_needed_role(action: str) -> str:
-    return f"{action} needs a role such as cluster-admin, because it copies objects and data into a new namespace"
-
-
 def check_may_clone(view: View, user: Identity, source: str, copy: str = "", action: str = "a clone") -> None:
-    """Raise Forbidden unless the user could read the source's Secrets and data, and could remove the copy.
+    """Raise Forbidden unless the user could read the source's Secrets and data.
 
-    Without ``copy``, the user must be allowed to remove any namespace.
+    Omit ``copy`` for a preview or rehearsal, which the leader names and deletes, and in which the source's roles apply.
+    For any other copy, and for a copy of a copy, the user must also be allowed to create and delete the namespace.
     """
+    if copy or find_original(view, source):
+        check(user, Attributes("create", resource="namespaces"), view, NEEDS_ADMINISTRATOR)
+        check(user, Attributes("delete", resource="namespaces", namespace=copy, name=copy), view, NEEDS_ADMINISTRATOR)
+    explanation = f"{action} needs the role {DEVELOPER_ROLE} or admin, because it copies the namespace's data"
     for permission in (
         Attributes("list", resource="secrets", namespace=source),
         Attributes("create", resource="pods", namespace=source),
         operation_permission("create", source),
-        Attributes("create", resource="namespaces"),
-        to_delete_namespace(copy),
     ):
-        check(user, permission, view, describe_needed_role(action))
+        check(user, permission, view, explanation)

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.clones import record
 from orchestr8.master.clones.operation import already_exists
-from orchestr8.master.clones.request import CLONE, NamespaceCloneRequest, check_may_clone, describe_needed_role
+from orchestr8.master.clones.request import CLONE, NEEDS_ADMINISTRATOR, NamespaceCloneRequest, check_may_clone
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
@@ -38,7 +38,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             copies = record.all_copies(deps.store.view())
             return json_response({"items": [each for each in copies if call.may(_to_read(each.name))]})
         case "POST", [source]:
-            call.require(operation_permission("create", source), describe_needed_role("a clone"))
+            call.require(operation_permission("create", source), NEEDS_ADMINISTRATOR)
             return await _clone(deps, call, source, call.request.json(NamespaceCloneRequest))
     raise NotFound(NO_SUCH_RESOURCE)
 

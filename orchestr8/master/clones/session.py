@@ -9,11 +9,14 @@ from orchestr8.applications.clone import COPIED_KINDS
 from orchestr8.applications.objects import Document
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.clones.removal import SYSTEM_USER
 from orchestr8.master.clones.request import CloneParameters
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.store.view import View
 
 _POLL_SECONDS = 0.05
+# The requester of a preview or rehearsal need not be allowed to write these, and must not escape them in the copy.
+_ADMINISTERED_KINDS = frozenset({"Namespace", "LimitRange", "ResourceQuota", "Role", "RoleBinding"})
 
 
 class CloneSession:
@@ -21,7 +24,14 @@ class CloneSession:
         self.run, self.deps, self.parameters = run, run.deps, run.parameters(CloneParameters)
         self.source, self.copy = run.operation.namespace, self.parameters.copy
         self.present_claims: dict[str, str] = {}  # for the claims of databases that had another major version
-        self._client = ObjectClient.acting_as(run.deps, run.requester, owner_uid=run.operation.obj.metadata.uid)
+        self.is_managed = bool(self.parameters.preview or self.parameters.rehearsal)
+        self._requester, self._leader = (
+            ObjectClient.acting_as(run.deps, user, owner_uid=run.operation.obj.metadata.uid)
+            for user in (run.requester, SYSTEM_USER)
+        )
+
+    def _client_for(self, kind: str) -> ObjectClient:
+        return self._leader if self.is_managed and kind in _ADMINISTERED_KINDS else self._requester
 
     @property
     def view(self) -> View:
@@ -37,7 +47,8 @@ class CloneSession:
         documents = []
         for kind, version in COPIED_KINDS.items():
             if self.view.stored_list(kind, self.source):
-                listed = await self._client.request("GET", self._client.target(version, kind, self.source, ""))
+                client = self._client_for(kind)
+                listed = await client.request("GET", client.target(version, kind, self.source, ""))
                 documents += [{"apiVersion": version, "kind": kind, **each} for each in listed["items"]]
         return documents
 
@@ -45,14 +56,15 @@ class CloneSession:
         """Create an object in the copy, unless an earlier attempt has."""
         self.run.check_cancelled()
         kind, name = document["kind"], document["metadata"]["name"]
-        target = self._client.target(document["apiVersion"], kind, self.copy, name)
+        client = self._client_for(kind)
+        target = client.target(document["apiVersion"], kind, self.copy, name)
         if kind != "ServiceAccount" and self.view.stored(*target.key) is not None:
             return  # a full quota would reject the request before the name is checked
         try:
-            await self._client.create(target, document)
+            await client.create(target, document)
         except RequestRejected as error:
             if error.reason != "AlreadyExists":
                 message = f"cannot create {kind.lower()}/{name}: {error.message}"
                 raise HttpError(error.status, error.reason, message) from error
             if kind == "ServiceAccount":  # a controller creates the default one
-                await self._client.request("PATCH", target, document, MERGE_PATCH)
+                await client.request("PATCH", target, document, MERGE_PATCH)

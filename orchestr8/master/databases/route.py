@@ -11,6 +11,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from orchestr8.api.access.rbac import DEVELOPER_ROLE
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
@@ -61,9 +62,7 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             await deps.store.read_barrier()
             return _upgrade(deps, call, namespace, name, call.request.json(UpgradeParameters))
         case "GET", [namespace, name, "backups"]:
-            explanation = (
-                f"a database's backups need the role admin in namespace {namespace}, or `create` on operations"
-            )
+            explanation = f"a database's backups need the role admin in namespace {namespace}, or {DEVELOPER_ROLE}"
             call.require(operation_permission("create", namespace), explanation)
             await deps.store.read_barrier()
             return _answer_backups(deps, call, namespace, _find_database(deps, namespace, name)[1])

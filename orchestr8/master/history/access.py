@@ -16,6 +16,7 @@ from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.errors import NotFound
 from orchestr8.master.history.entry import CREATED, HistoryEntry
 from orchestr8.master.history.ledger import Ledger
+from orchestr8.master.state.git_logins import find_login_key
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -89,6 +90,10 @@ class Reader:
 
     def sees(self, entry: HistoryEntry, names: KindNames | None = None) -> bool:
         key = entry.key
+        if (login := find_login_key(self._view, key)) and not self._may(
+            required_permission("get", names_of(login.kind, self._view), login)
+        ):
+            return False  # these are the versions from before the login left the namespace
         namespace = key.name if key.kind == "Namespace" else key.namespace
         if namespace and self._is_from_earlier_namespace(entry, namespace):
             namespace = ""

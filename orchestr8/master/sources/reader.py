@@ -21,6 +21,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
 from orchestr8.master.sources import git
+from orchestr8.master.sources.logins import read_protected_login
 from orchestr8.master.sources.record import ADD_AGAIN, Source, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
 from orchestr8.master.sources.sealed_errors import age_keys
@@ -59,7 +60,7 @@ class SourceReader:
         async with self._lock:
             self._authorize()
             spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-            credentials, context = await self._secret(spec.secret), await self._context()
+            credentials, context = await self._login(), await self._context()
             commit = await self._read_commit(spec, credentials, self._reusable_commit(context), guard, context)
             self._cached = context, commit
             self._authorize()  # reading can take minutes
@@ -69,12 +70,12 @@ class SourceReader:
         """Return what the branch points to, without fetching it. Raises SourceFailure."""
         self._authorize()
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-        return await git.newest_object_id(spec, await self._secret(spec.secret), guard)
+        return await git.newest_object_id(spec, await self._login(), guard)
 
     async def matching_branches(self, patterns: Sequence[str]) -> dict[str, str]:
         """Return the commits of the other branches that match. Raises SourceFailure."""
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-        return await git.matching_branches(spec, await self._secret(spec.secret), guard, patterns)
+        return await git.matching_branches(spec, await self._login(), guard, patterns)
 
     async def newest_keys(self) -> set[Key]:
         """Return the objects that the newest commit defines and the owner may apply. Raises SourceFailure."""
@@ -150,6 +151,10 @@ class SourceReader:
             api_versions=tuple(sorted(versions)),
             age_keys=keys.decode(errors="replace"),
         )
+
+    async def _login(self) -> dict[str, bytes]:
+        protected = read_protected_login(self._deps.store.view(), self.source.namespace, self.source.spec)
+        return protected or await self._secret(self.source.spec.secret)
 
     async def _secret(self, name: str) -> dict[str, bytes]:
         """Return the data of a Secret. The owner must still have permission to read it."""

@@ -33,10 +33,12 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
-from orchestr8.master.sources.record import FollowedApplication, Source, SourceStatus
+from orchestr8.master.sources.logins import has_developers, protection_step, read_protected_login, related_sources
+from orchestr8.master.sources.record import FollowedApplication, Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.release_history import find_undo_cause, is_overridden, status_with_releases, with_outcomes
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
 from orchestr8.master.sources.spec import SourceSpec, checked_spec, without_user_name
+from orchestr8.master.state.batches import TransactionStep, transaction
 from orchestr8.store.command import Delete, Txn
 from orchestr8.store.view import View
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
@@ -157,6 +159,10 @@ async def restore_source(deps: FeatureDeps, user: Identity, source: Source) -> N
 def _check_may_store(view: View, user: Identity, namespace: str, spec: SourceSpec, *, is_new: bool) -> None:
     for secret in filter(None, (spec.secret, spec.decryption_secret)):
         check(user, _secret_permission(namespace, secret), view)
+    try:
+        read_protected_login(view, namespace, spec)
+    except SourceFailure as failure:
+        raise Forbidden(f"{failure.cause}: {failure.remedy}") from failure
     if (stored := view.stored("Namespace", "", namespace)) is None:
         raise NotFound(f'namespaces "{namespace}" not found')
     if stored.obj.metadata.deletion_timestamp is not None:
@@ -193,11 +199,24 @@ async def _change(deps: FeatureDeps, namespace: str, name: str, change: Callable
         await deps.store.read_barrier()
         before = record.read(deps.store.view(), record.key_of(namespace, name))
         source = change(before)
+        txn = _write(deps, source, is_new=before is None or before.id != source.id) if source != before else None
         with attempts:
-            if source != before:
-                await deps.store.propose(record.write(deps.store.view(), source, deps.names.uid()))
+            if txn is not None:
+                await deps.store.propose(txn)
                 await deps.store.read_barrier()  # so that the caller's next list shows it
             return source
+
+
+def _write(deps: FeatureDeps, source: Source, *, is_new: bool) -> Txn:
+    """Return the transaction that stores a source. A new one takes its login out of the developers' reach."""
+    view, namespace = deps.store.view(), source.namespace
+    txn = record.write(view, source, deps.names.uid())
+    if not is_new or not has_developers(view, namespace):
+        return txn
+    sources = [source, *(each for each in related_sources(view, namespace) if each.key != source.key)]
+    sharing = (each for each in sources if each.spec.secret == source.spec.secret)
+    step = protection_step(view, namespace, sharing, deps.names, deps.clock.now())
+    return transaction(deps.names.uid(), [TransactionStep(txn.compares, txn.writes), step]) if step else txn
 
 
 def _existing(source: Source | None, namespace: str, name: str) -> Source:

@@ -21,15 +21,25 @@ KINDS = frozenset(
     {"ConfigMap", "Secret", "ServiceAccount", "ResourceClaim", "ResourceClaimTemplate", "PriorityClass", "RuntimeClass"}
 )
 _SCALED_KINDS = ("ReplicaSet", "ReplicationController", "Deployment", "StatefulSet")
+_POD_KINDS = (*_SCALED_KINDS, "DaemonSet", "CronJob", "Job", "Pod")
 
 
 def find_users(view: View, namespace: str | None) -> Iterator[dict[Key, str]]:
     """Yield the objects that each pod or workload refers to, with its name, such as ``pod/web``."""
-    kinds = (*_SCALED_KINDS, "DaemonSet", "CronJob", "Job", "Pod")
     # The caller may yield to other tasks between two objects, and a pod must not slip between two lists.
-    for stored in [each for kind in kinds for each in view.stored_list(kind, namespace)]:
+    for stored in [each for kind in _POD_KINDS for each in view.stored_list(kind, namespace)]:
         keys = (key for spec in _pod_specs(view, stored.obj) for key in _references(stored.key.namespace, spec))
         yield dict.fromkeys(keys, f"{stored.key.kind.lower()}/{stored.name}")
+
+
+def startable_specs(view: View, namespace: str) -> Iterator[tuple[str, PodSpec]]:
+    """Yield the name and spec of each workload, even if it is scaled to zero, and then of the objects that they own."""
+    stored = [each for kind in _POD_KINDS for each in view.stored_list(kind, namespace)]
+    for each in sorted(stored, key=lambda it: bool(it.obj.metadata.owner_references)):
+        obj: Any = each.obj
+        is_stopped = obj.kind in ("Deployment", "StatefulSet") and obj.spec.replicas == 0
+        for spec in [obj.spec.template.spec] if is_stopped else _pod_specs(view, obj):
+            yield f"{obj.kind.lower()}/{each.name}", spec
 
 
 def _pod_specs(view: View, obj: Any) -> Iterator[PodSpec]:

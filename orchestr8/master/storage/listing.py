@@ -118,6 +118,11 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
     return rows
 
 
+def without_errors(row: VolumeRow) -> VolumeRow:
+    """Return the row for a namespace's users. The errors of backups may name the backup target."""
+    return msgspec.structs.replace(row, backup=BackupHealth(state=row.backup.state, last=row.backup.last))
+
+
 def _replication_row(volume: PersistentVolume) -> ReplicationRow | None:
     record, status = read_replication(volume), read_status(volume)
     if record is None or status is None:

@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/volumes, which gives access to the data of claims.
 
-    GET  volumes                            all volumes, with their nodes and usage
+    GET  volumes                            all volumes, with their nodes and usage; or the caller's own volumes
     GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
                                             (query: notes=true appends api/storage/archive_suffixes.py's notes)
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
@@ -25,10 +25,13 @@ import functools
 
 import msgspec
 
+from orchestr8.api.access.rbac import DEVELOPER_ROLE
+from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
 from orchestr8.api.operation import MOVE, RESTORE, MoveParameters
 from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
@@ -45,7 +48,7 @@ from orchestr8.master.apiserver.messages import (
     SocketResponse,
     StreamResponse,
 )
-from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.own_routes import Call, path_attributes
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.progress import progress_response
@@ -86,7 +89,7 @@ class _VolumeHandler:
         match call.rest:
             case [namespace, claim, verb] if (call.request.method, verb) in _DELEGATED:
                 command = f"volume {_DELEGATED[call.request.method, verb]}"
-                explanation = f"`{command}` needs the role admin in namespace {namespace}, or `create` on operations"
+                explanation = f"`{command}` needs the role admin in namespace {namespace}, or {DEVELOPER_ROLE}"
                 call.require(operation_permission("create", namespace), explanation)
                 await self._store.read_barrier()
                 if verb == "await-rules":
@@ -94,6 +97,9 @@ class _VolumeHandler:
                 if verb == "restore":
                     return self._restore(call, namespace, claim)
                 return answer_backups(self._deps, call, namespace, claim, verb)
+            case [] if call.request.method == "GET" and not call.may(path_attributes(call.request)):
+                call.require_any("list")
+                return StreamResponse(functools.partial(self._list_own, call))
         call.require_path()
         request = call.request
         match request.method, call.rest:
@@ -141,6 +147,17 @@ class _VolumeHandler:
             problems = (await self._deps.recent_status_fn()).problems.values()
             listed["volumes"] = listing.with_failover_warnings(listed["volumes"], problems)
         await send(msgspec.json.encode(listed))
+
+    async def _list_own(self, call: Call, send: Send) -> None:
+        """List the volumes of the claims that the caller may list. The nodes' disks are omitted."""
+        rows = (await self._manager.list_volumes())["volumes"]
+
+        def is_own(row: listing.VolumeRow) -> bool:
+            claim = self._store.view().get(PersistentVolumeClaim, row.namespace, row.claim)
+            permission = Attributes("list", "", "persistentvolumeclaims", namespace=row.namespace)
+            return claim is not None and claim.spec.volume_name == row.volume and call.may(permission)
+
+        await send(msgspec.json.encode({"volumes": [*map(listing.without_errors, filter(is_own, rows))], "nodes": []}))
 
     def _backup(self, bound: BoundClaim, *, with_notes: bool) -> StreamResponse:
         async def run(send: Send) -> None:

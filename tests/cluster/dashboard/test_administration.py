@@ -11,6 +11,7 @@ from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.people import MEMBER_BINDING
 from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, row
 
+LEVEL = "pod-security.kubernetes.io/enforce"
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
 
 
@@ -26,15 +27,18 @@ def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
     button(tab.page, "Add user").click()
     dialog.get_by_label("Name", exact=True).fill("joanna")
     expect(dialog.get_by_role("option", name="aggregate-to")).to_have_count(0)
-    expect(dialog.get_by_role("option", name=re.compile("^edit "))).to_contain_text("root on the nodes")
     dialog.get_by_label("Role").select_option("admin")
+    dialog.get_by_label("Scope").select_option("")
     expect(dialog.locator(".notice")).to_contain_text("This role is root on the nodes")
     dialog.get_by_label("Scope").select_option("shop")
+    expect(dialog).to_contain_text("gets the Pod Security level baseline")
     button(dialog, "Add").click()
     token = dialog.get_by_role("textbox", name="Token").input_value()
     _confirm(tab, "Close")
     expect(row(tab, "Roles", "joanna")).to_contain_text("Token useradminshop")
     tab.check_accessibility()
+    assert cluster.api.get("/api/v1/namespaces/shop")["metadata"]["labels"][LEVEL] == "baseline"
+    cluster.cli("label", "namespace", "shop", f"{LEVEL}-")
 
     joanna = visit.open(f"{visit.server()}/ui/#/access")
     joanna.page.get_by_label("Link or token").fill(token)
@@ -61,7 +65,23 @@ def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
     expect(row(tab, "Roles", "joanna")).to_have_count(0)
     joanna.page.reload()
     expect(joanna.page.get_by_label("Link or token")).to_be_visible()
-    cluster.api.request("DELETE", "/api/v1/namespaces/orchestr8-users")
+
+    button(tab.page, "Add developer").click()
+    dialog.get_by_label("Name", exact=True).fill("dev")
+    dialog.get_by_label("Namespace").fill("kube-system")
+    button(dialog, "Add").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("reserved for the cluster")
+    dialog.get_by_label("Namespace").fill("bakery")
+    tab.check_accessibility()
+    button(dialog, "Add").click()
+    expect(dialog).to_contain_text("Created the namespace bakery")
+    _confirm(tab, "Close")
+    expect(row(tab, "Roles", "bakery")).to_contain_text("devToken userorchestr8:developerbakery")
+    assert cluster.api.get("/api/v1/namespaces/bakery")["metadata"]["labels"][LEVEL] == "baseline"
+    developer = "--as=system:serviceaccount:orchestr8-users:dev"
+    assert cluster.cli("auth", "can-i", "create", "operations", "-n", "bakery", developer) == "yes\n"
+    for name in ("bakery", "orchestr8-users"):
+        cluster.api.request("DELETE", f"/api/v1/namespaces/{name}")
 
 
 def test_revoking_keeps_the_other_subjects_of_a_binding(shop, visit):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -42,6 +43,19 @@ def serving(host: Host, address: str, text: str) -> Iterator[None]:
             server.kill()
 
 
+@contextmanager
+def assigned_to_services(cluster: Cluster, address: str) -> Iterator[None]:
+    def assign(ranges: list[str] | None) -> None:
+        patch = json.dumps({"spec": {"network": {"externalIPRanges": ranges}}})
+        cluster.kubectl("patch", "clustersettings", "cluster", "--type=merge", "-p", patch)
+
+    assign([f"{address}/32"])
+    try:
+        yield
+    finally:
+        assign(None)
+
+
 def fetch(client: Host, address: str) -> str:
     return client.run(["curl", "-s", "--max-time", "5", f"http://{address}/value"], check=False).stdout
 
@@ -52,9 +66,14 @@ def to_marker(name: str, port: int, **spec: object) -> dict[str, object]:
 
 
 @pytest.mark.cannot("claim reserved addresses and ports")
+@pytest.mark.cannot("take another address's traffic with `externalIPs`")
 def test_external_ips_and_host_ports_cannot_be_reserved_ones(cluster: Cluster, editor: Space) -> None:
     master, w1 = cluster.masters[0], cluster.lab["w1"]
-    editor.create(to_marker("free", _FREE_PORT, externalIPs=[w1.ip]))
+    free = to_marker("free", _FREE_PORT, externalIPs=[w1.ip])
+    with pytest.raises(Refused, match="does not let a Service take the traffic"):
+        editor.create(free)
+    with assigned_to_services(cluster, w1.ip):
+        editor.create(free)
     until(
         "the editor has claimed a free port",
         lambda: fetch(master, f"{w1.ip}:{_FREE_PORT}"),

@@ -26,6 +26,7 @@ from orchestr8.util.sizes import format_size
 def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.
 
+    If your roles are limited to namespaces, only the volumes of those namespaces are listed.
     USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
     STATE and COPIES appear if a volume is replicated, and "*" marks the copy that is mounted.
     With --deleted, ALLOCATED is the disk space that an entry occupies, including the free space inside its volume.

@@ -71,10 +71,12 @@ def container_name_for(image: str) -> str:
     return "".join(char if char.isalnum() else "-" for char in name.lower()).strip("-")
 
 
-def creates(name: str, examples: str) -> Callable[[Callable[..., Document]], click.Command]:
+def creates(
+    name: str, examples: str, *, with_sender: bool = False
+) -> Callable[[Callable[..., Document]], click.Command]:
     """Return a decorator that turns a function that builds an object into a `create` subcommand.
 
-    ``examples`` has one example per line.
+    ``examples`` has one example per line. A function ``with_sender`` also receives the ChangeSender as ``sender``.
     """
 
     def with_options(function: Callable[..., Document]) -> click.Command:
@@ -86,6 +88,7 @@ def creates(name: str, examples: str) -> Callable[[Callable[..., Document]], cli
         @with_cluster
         @functools.wraps(function)
         def run(cluster: Cluster, sender: ChangeSender, save_config: bool, **options: Any) -> None:
+            options |= {"sender": sender} if with_sender else {}
             create_object(cluster, sender, function(cluster, **options), is_applied=save_config)
 
         return run

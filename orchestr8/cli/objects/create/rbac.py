@@ -6,10 +6,14 @@ import sys
 
 import click
 
+from orchestr8.api.access.rbac import EDITING_ROLES
+from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.create.grants import prepare_grant
 from orchestr8.cli.objects.create.new_objects import Document, creates, split_values
 from orchestr8.cli.options.arguments import F, parse_map
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.output.printing import print_warnings
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
 from orchestr8.errors import BadRequest
 
@@ -128,20 +132,37 @@ def _with_subject_options(command: F) -> F:
     "rolebinding",
     "rolebinding dev --clusterrole=edit --group=dev -n shop\n"
     "rolebinding ci --role=deployer --serviceaccount=ci:builder -n shop",
+    with_sender=True,
 )
 @click.argument("name")
 @_with_subject_options
 @click.option("--clusterrole", metavar="NAME", help="ClusterRole to bind within the namespace.")
 @click.option("--role", metavar="NAME", help="Role to bind.")
+@click.option(
+    "--allow-privileged", is_flag=True, help="Leave the namespace as it is; the user may be root on the nodes."
+)
 def rolebinding(
-    cluster: Cluster, name: str, clusterrole: str | None, role: str | None, **subjects: tuple[str, ...]
+    cluster: Cluster,
+    sender: ChangeSender,
+    name: str,
+    clusterrole: str | None,
+    role: str | None,
+    allow_privileged: bool,
+    **subjects: tuple[str, ...],
 ) -> Document:
-    """Create a RoleBinding, which grants a role in one namespace."""
+    """Create a RoleBinding, which grants a role in one namespace.
+
+    Unlike kubectl, this raises the namespace's Pod Security level to baseline for the roles edit, admin and
+    orchestr8:developer, whose pods could otherwise be root on the nodes.
+    """
     if (clusterrole is None) == (role is None):
         raise BadRequest("specify exactly one of --clusterrole and --role")
-    return _binding(
+    binding = _binding(
         "RoleBinding", name, "ClusterRole" if clusterrole else "Role", clusterrole or role or "", **subjects
     )
+    if clusterrole in EDITING_ROLES and not allow_privileged and not sender.is_local:
+        prepare_grant(cluster.api, cluster.namespace, binding, dry_run=sender.is_dry)
+    return binding
 
 
 @creates("clusterrolebinding", "clusterrolebinding jo --clusterrole=view --user=jo")
@@ -150,6 +171,10 @@ def rolebinding(
 @click.option("--clusterrole", required=True, metavar="NAME", help="ClusterRole to bind.")
 def clusterrolebinding(cluster: Cluster, name: str, clusterrole: str, **subjects: tuple[str, ...]) -> Document:
     """Create a ClusterRoleBinding, which grants a ClusterRole in all namespaces."""
+    if clusterrole in EDITING_ROLES:
+        print_warnings(
+            [f"the role {clusterrole} in all namespaces is root on the nodes: use a rolebinding to limit it"]
+        )
     return _binding("ClusterRoleBinding", name, "ClusterRole", clusterrole, **subjects)
 
 

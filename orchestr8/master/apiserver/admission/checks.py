@@ -14,12 +14,14 @@ import msgspec
 
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Lease, Node, NodeSpec
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.cel_rules import validate_custom
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.meta import controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import EndpointSlice, Service, ServiceSpec
+from orchestr8.api.pods import pod_security
 from orchestr8.api.pods.mirror_pods import MIRROR
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -48,7 +50,9 @@ from orchestr8.master.nodes.registration import may_set_label
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.policy.namespace_limits import limit_ranges
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.git_logins import find_login_key
 from orchestr8.master.volume_rules.matching import requested_bytes
+from orchestr8.store.command import Key
 
 _MAX_TYPO_WARNINGS = 32
 Check = Callable[[AdmissionRequest], tuple[str, ...]]
@@ -241,6 +245,46 @@ def _check_host_addresses(request: AdmissionRequest) -> tuple[str, ...]:
     return import_warnings(causes)
 
 
+def _check_external_ips(request: AdmissionRequest) -> tuple[str, ...]:
+    """Keep a namespace with a Pod Security level from capturing the traffic to an address of its choice.
+
+    Source: CVE-2020-8554. An administrator may set addresses aside, and an existing Service keeps those that it has.
+    """
+    if not isinstance(request.new, Service) or not request.new.spec.external_ips:
+        return ()
+    view, name = request.view, request.target.namespace
+    namespace = view.get(Namespace, "", name)
+    level = pod_security.level_of(namespace.metadata.labels if namespace is not None else {}, "enforce")
+    reserved = reservations.host_reservations(cluster_settings.cluster_settings(view), (), None)
+    (old_addresses, old_ports), (addresses, ports) = map(_external_endpoints, (request.old, request.new))
+    added = addresses - old_addresses if ports <= old_ports else addresses
+    refused = sorted(each for each in added if not reserved.is_assigned_to_services(each))
+    if level == "privileged" or not refused or is_trusted_import(request.context, view):
+        return ()
+    raise Forbidden(
+        f'services "{request.name}" is forbidden: spec.externalIPs: the Pod Security level {level} of namespace {name} '
+        f"does not let a Service take the traffic of {refused[0]}. Use the type LoadBalancer, or ask an administrator "
+        "to add the address to spec.network.externalIPRanges with: orchestr8 edit clustersettings cluster"
+    )
+
+
+def _external_endpoints(service: Service | None) -> tuple[set[str], set[tuple[str, int]]]:
+    spec = service.spec if service is not None else ServiceSpec()
+    return set(spec.external_ips), {(each.protocol or "TCP", each.port) for each in spec.ports}
+
+
+def _check_git_login(request: AdmissionRequest) -> tuple[str, ...]:
+    """Refuse to put a git login back into its namespace, where it would be readable and have no effect."""
+    key = Key(request.target.kind.name, request.target.namespace, request.name)
+    if request.old is None and (login := find_login_key(request.view, key)):
+        raise Forbidden(
+            f'secrets "{request.name}" is forbidden: this git login is kept where developers cannot read it. Choose '
+            "another name, or change it as an administrator with: "
+            f"orchestr8 edit secret {login.name} -n {login.namespace}"
+        )
+    return ()
+
+
 def _has_host_port(spec: PodSpec) -> bool:
     return any(port.host_port for each in (*spec.containers, *spec.init_containers) for port in each.ports)
 
@@ -301,6 +345,8 @@ CHECKS: tuple[Check, ...] = (
     check_operation,
     check_running_operations,
     _check_host_addresses,
+    _check_external_ips,
+    _check_git_login,
     warn_about_foreign_hosts,
     _check_limit_ranges,
     _check_node_restriction,

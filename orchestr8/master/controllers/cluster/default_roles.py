@@ -6,7 +6,7 @@ first runs, and after a user deletes it.
 
 The rules of view, edit, admin and the cluster-wide viewer role are derived from the served kinds, so new kinds are
 included automatically. view cannot read Secrets or role bindings. edit cannot change roles, quotas or objects that only
-the system writes.
+the system writes. A developer is an editor who may also start operations, which restore and copy the namespace's data.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
+from orchestr8.api import operation
 from orchestr8.api.access import rbac
 from orchestr8.api.access.certificates import GROUP as CERTIFICATES
 from orchestr8.api.access.rbac import AggregationRule, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef, Subject
@@ -39,6 +40,7 @@ _SYSTEM_SUBRESOURCES = ("binding", "finalize", "log", "status")
 
 _Row = tuple[str, str]  # group, resource
 _AGGREGATE_TO_VIEWER = "orchestr8.io/aggregate-to-viewer"
+_AGGREGATE_TO_DEVELOPER = "orchestr8.io/aggregate-to-developer"
 _VIEW, _EDIT, _ADMIN = (f"{rbac.AGGREGATE_TO}{role}" for role in ("view", "edit", "admin"))
 _AUTOSCALER_ROLE = "system:controller:horizontal-pod-autoscaler"  # metrics adapters authorize this account
 _HEALTH = ("/healthz", "/livez", "/readyz")
@@ -184,10 +186,16 @@ _ROLES = (
     _role("system:aggregate-to-edit", *edit_rules(), to=_EDIT),
     _role("system:aggregate-to-admin", *admin_rules(), to=_ADMIN),
     _role("orchestr8:aggregate-to-viewer", *viewer_rules(), to=_AGGREGATE_TO_VIEWER),
+    _role(
+        "orchestr8:aggregate-to-developer",
+        _rule(operation.PLURAL, "create", group=operation.GROUP),
+        to=_AGGREGATE_TO_DEVELOPER,
+    ),
     _aggregate_role("view", _VIEW, to=_EDIT),
     _aggregate_role("edit", _EDIT, to=_ADMIN),
     _aggregate_role("admin", _ADMIN),
     _aggregate_role("orchestr8:viewer", _VIEW, _AGGREGATE_TO_VIEWER),
+    _aggregate_role(rbac.DEVELOPER_ROLE, _EDIT, _AGGREGATE_TO_DEVELOPER),
     # roles for all users
     _role(
         "system:basic-user",

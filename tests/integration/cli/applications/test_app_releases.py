@@ -75,7 +75,7 @@ def test_following_a_deployment_shows_its_finished_release(admin: Cli) -> None:
 @pytest.mark.parametrize(
     ("command", "text"),
     [
-        ("deploy https://127.0.0.1:1/shop.git --previews x", "--previews needs a role such as cluster-admin"),
+        ("deploy https://127.0.0.1:1/shop.git --previews x", "--previews needs the role orchestr8:developer"),
         ("clone shop copy", "a clone needs a role such as cluster-admin"),
         ("volume list-backups data", "`volume list-backups` needs the role admin in namespace shop"),
     ],

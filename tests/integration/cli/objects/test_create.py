@@ -53,7 +53,7 @@ LINES = {
         clusterrole prober --verb=get --non-resource-url=/healthz,/metrics/*
         clusterrole all --verb=* --resource=*
         clusterrole sum --aggregation-rule=reads=yes
-        rolebinding dev --clusterrole=edit --group=dev --user=jo --serviceaccount=ci:builder
+        rolebinding dev --clusterrole=view --group=dev --user=jo --serviceaccount=ci:builder
         rolebinding own --role=reader --user=jo
         clusterrolebinding jo --clusterrole=view --user=jo
         serviceaccount robot

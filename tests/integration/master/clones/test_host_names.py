@@ -12,12 +12,12 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_UNDO
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.clones.host_names import check_copy_hosts, first_own_host
-from orchestr8.master.clones.record import PreviewOf
 from orchestr8.master.clones.request import CloneParameters
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.policy.host_names.claims import SHARE_HOSTS
+from orchestr8.master.state.copy_records import PreviewOf
 from tests.support.apiserver.local_api import Api
 from tests.support.cluster.ingress.ingress import ingress
 

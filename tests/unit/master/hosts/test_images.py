@@ -12,7 +12,8 @@ from orchestr8.api.meta import LocalObjectReference, ObjectMeta
 from orchestr8.applications.clone import CLONE_OF
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.clones.record import NamespaceCopy, PreviewOf, write_step
+from orchestr8.master.clones.record import NamespaceCopy, write_step
+from orchestr8.master.state.copy_records import PreviewOf
 from orchestr8.store.command import Txn
 from tests.support.apiserver.fakes import FakeWorker
 from tests.support.apiserver.local_api import Api
