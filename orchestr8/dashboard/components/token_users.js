@@ -40,7 +40,8 @@ export const addDeveloperButton = (page) =>
 function namespaceChooser(page) {
   const title = "Lower-case letters, digits and hyphens.";
   const input = textInput({ required: true, pattern: "[a-z0-9]([a-z0-9\\-]*[a-z0-9])?", title, value: page.namespace });
-  const about = "A developer can deploy, rehearse, read logs and rewind, but cannot read your git logins or purge data.";
+  const about =
+    "A developer can deploy, rehearse, read logs and rewind, but cannot read your git logins or purge data.";
   return {
     fields: [
       field("Namespace", input, "It is created if it does not exist."),
