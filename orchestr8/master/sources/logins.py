@@ -23,7 +23,7 @@ from orchestr8.master.state.batches import TransactionStep, key_of, put, unchang
 from orchestr8.master.state.concealment import reveal
 from orchestr8.master.state.copy_records import CopyOrigin, find_original, read_copy_record
 from orchestr8.master.state.git_logins import LOGINS_NAMESPACE, URL_KEY, find_protected_login, login_key
-from orchestr8.store.command import ABSENT, Compare, Delete, Key
+from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
@@ -84,7 +84,7 @@ def protection_step(
     _check_movable(view, namespace, logins, [*sources, *related_sources(view, namespace)])
     reference = OwnerReference(api_version="v1", kind="Namespace", name=namespace, uid=owner.metadata.uid)
     previews = [each.name for each in view.stored_list("Namespace") if find_original(view, each.name) == namespace]
-    compares, writes = [], []
+    compares, writes = list[Compare](), list[Put | Delete]()
     for name, urls in logins.items():
         secrets = [secret for each in (namespace, *previews) if (secret := view.get(Secret, each, name))]
         compares += map(unchanged, secrets)

@@ -77,6 +77,10 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     return await _VolumeHandler(deps, call.identity).answer(call)
 
 
+def _to_list_claims(namespace: str) -> Attributes:
+    return Attributes("list", "", "persistentvolumeclaims", namespace=namespace)
+
+
 class _VolumeHandler:
     def __init__(self, deps: ApiDeps, caller: Identity) -> None:
         self._deps = deps
@@ -98,8 +102,8 @@ class _VolumeHandler:
                     return self._restore(call, namespace, claim)
                 return answer_backups(self._deps, call, namespace, claim, verb)
             case [] if call.request.method == "GET" and not call.may(path_attributes(call.request)):
-                call.require_any("list")
-                return StreamResponse(functools.partial(self._list_own, call))
+                if any(call.may(_to_list_claims(each.name)) for each in self._store.view().stored_list("Namespace")):
+                    return StreamResponse(functools.partial(self._list_own, call))
         call.require_path()
         request = call.request
         match request.method, call.rest:
@@ -154,8 +158,9 @@ class _VolumeHandler:
 
         def is_own(row: listing.VolumeRow) -> bool:
             claim = self._store.view().get(PersistentVolumeClaim, row.namespace, row.claim)
-            permission = Attributes("list", "", "persistentvolumeclaims", namespace=row.namespace)
-            return claim is not None and claim.spec.volume_name == row.volume and call.may(permission)
+            return (
+                claim is not None and claim.spec.volume_name == row.volume and call.may(_to_list_claims(row.namespace))
+            )
 
         await send(msgspec.json.encode({"volumes": [*map(listing.without_errors, filter(is_own, rows))], "nodes": []}))
 

@@ -109,7 +109,7 @@ def test_developer_uses_the_owners_login_without_seeing_it(
     until("the preview is gone", lambda: cluster.api.items("/orchestr8/v1/clones"), holds=lambda items: not items)
 
 
-@pytest.mark.cannot("purge data")
+@pytest.mark.slow
 @pytest.mark.usefixtures("s3")
 def test_developer_deploys_rehearses_and_rewinds(cluster: Cluster, space: Space, jo: Developer, tmp_path: Path) -> None:
     def read_file() -> str:
@@ -140,15 +140,24 @@ def test_developer_deploys_rehearses_and_rewinds(cluster: Cluster, space: Space,
     jo(f"rollback app/shop --at {at} --yes")
     assert jo("exec app/shop -- sh -c 'echo $VERSION'").startswith("2")
 
+
+@pytest.mark.cannot("purge data")
+def test_developer_deploys_a_project_but_cannot_purge_its_data(
+    cluster: Cluster, space: Space, jo: Developer, tmp_path: Path
+) -> None:
+    jo.issue()
     project = tmp_path / "blog"
     project.mkdir()
     (project / "compose.yaml").write_text(
         json.dumps({"services": {"blog": {"image": WEB, "volumes": ["posts:/posts"]}}, "volumes": {"posts": {}}})
     )
     jo(f"deploy {project}")
+    jo("exec deploy/blog -- touch /posts/first")
     jo("delete app/blog")
     jo("delete pvc posts")
     trash = until("the data is in the trash", Databases(cluster, space).trash, holds=lambda it: "posts" in it, step=1)
     entry = next(each for each in trash.splitlines() if "posts" in each).split()[0]
     assert "annot" in jo(f"volume purge {entry} --yes", fails=True)
     assert entry in Databases(cluster, space).trash()
+    cluster.cli("volume", "purge", entry, "--yes")
+    assert entry not in Databases(cluster, space).trash()

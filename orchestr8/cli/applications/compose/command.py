@@ -22,6 +22,7 @@ from orchestr8.cli.applications.compose.release import cancel_releases, prepare_
 from orchestr8.cli.applications.compose.status import require_services, service_containers, show_pods
 from orchestr8.cli.applications.deploy.branch import warn_if_following
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, deleted_data_option, release_asking_about_data
+from orchestr8.cli.applications.project_namespace import project_namespace
 from orchestr8.cli.objects.change.data_loss import announce_deletion
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.containers.logs import MAX_LOG_STREAMS, print_all
@@ -100,7 +101,7 @@ def _options() -> Options:
 def _project_objects(cluster: Cluster, project: str = "") -> ProjectObjects:
     """Return the project's objects, and switch the cluster connection to the project's namespace."""
     project = project or ProjectFiles(_options()).name
-    cluster.namespace = cluster.explicit_namespace or object_name(project)
+    cluster.namespace = project_namespace(cluster, project)
     return ProjectObjects(cluster, project)
 
 

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import ApplicationSource
 from orchestr8.applications.hosts import HostChange, main_host
-from orchestr8.applications.names import object_name
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.applications.app_releases import describe_commit
 from orchestr8.cli.applications.builds.compose import build_request
@@ -21,6 +20,7 @@ from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_askin
 from orchestr8.cli.applications.deploy.origin import directory_origin
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
 from orchestr8.cli.applications.deploy.request import DeployRequest
+from orchestr8.cli.applications.project_namespace import project_namespace
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.workloads.compose_project import ProjectObjects
 from orchestr8.cli.objects.writing import read_objects
@@ -36,7 +36,7 @@ from orchestr8.compose.project import Project, load_files, read_local
 
 def deploy_project(cluster: Cluster, sender: ChangeSender, request: DeployRequest, source: ApplicationSource) -> None:
     project = _load_project(request)
-    cluster.namespace = cluster.explicit_namespace or object_name(project.name)
+    cluster.namespace = project_namespace(cluster, project.name)
     objects = ProjectObjects(cluster, project.name)
     _check_frontend(cluster, project, request)
     release = _project_release(objects, project, request, source)

@@ -13,6 +13,7 @@ from orchestr8.applications.objects import ApplicationOrigin
 from orchestr8.applications.origin import dockerfile_name, replacement_error
 from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import compose_path, recorded_path
+from orchestr8.cli.applications.project_namespace import project_namespace
 from orchestr8.cli.objects.workloads.applications import LiveApplication, find_application, list_applications
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
@@ -51,7 +52,7 @@ class ApplicationLookup:
         else:
             self._implied_name = directory_name(directory)
         self._name = object_name(self._given_name) if self._given_name else self._implied_name
-        self._namespace = cluster.explicit_namespace or (self._name if self._is_project else cluster.namespace)
+        self._namespace = project_namespace(cluster, self._name) if self._is_project else cluster.namespace
 
     def find(self) -> LiveApplication | None:
         """Raises Failure or Conflict if the user must choose."""
