@@ -6,6 +6,7 @@ import datetime as dt
 import json
 import re
 
+import pytest
 import trio
 from msgspec.structs import replace
 
@@ -186,6 +187,21 @@ async def test_git_login_leaves_the_namespace_and_its_history(tmp_path, autojump
             await cluster.run(f"create secret generic {name} --from-literal password=x {user}")
             await cluster.run(f"{add} {name} https://git.test/{name}.git {user}")
         assert [name for name in ("owners", "own") if cluster.view.get(Secret, "default", name)] == ["own"]
+
+
+@pytest.mark.parametrize("user", ["", "--as jo"])
+async def test_rewind_to_before_the_move_leaves_the_login_where_it_is(tmp_path, autojump_clock, user):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run("create secret generic login --from-literal password=private")
+        await cluster.run("source add --timeout 0 --secret login https://git.test/manifests.git")
+        await cluster.run(deploy(cluster, "v1"))
+        await trio.sleep(10)
+        at = f"--at {cluster.world.clock.now():%FT%TZ} --yes {user}"
+        await trio.sleep(10)
+        await cluster.run(GRANT)
+        await cluster.run(deploy(cluster, "v2"))
+        await cluster.run(f"rollback app/shop {at}")
+        assert served(cluster) == ["v1"] and cluster.view.get(Secret, "default", "login") is None
 
 
 async def test_source_of_0_3_0_keeps_its_login_when_that_is_moved(tmp_path, autojump_clock):
