@@ -12,7 +12,8 @@ from itertools import accumulate
 from typing import NamedTuple
 
 BOUNDS_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
-# A row of counts holds the requests, the 5xx responses, a bucket for each bound, and one for slower responses.
+# A row of counts holds the requests, the errors, a bucket for each bound, and one for slower responses.
+# An error is a 5xx response, or a request whose client has given up waiting.
 REQUESTS, ERRORS, FIRST_BUCKET = 0, 1, 2
 COLUMNS = FIRST_BUCKET + len(BOUNDS_SECONDS) + 1
 ANY_HOST = "*"

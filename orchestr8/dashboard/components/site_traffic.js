@@ -8,7 +8,7 @@ const SITES_MAX = 10;
 const COUNT = new Intl.NumberFormat("en-GB", { maximumFractionDigits: 1 });
 const KINDS = {
   requests: { title: "Requests", format: perMinute, isCount: true },
-  errors: { title: "Errors (5xx)", format: perMinute, isCount: true },
+  errors: { title: "Errors and timeouts", format: perMinute, isCount: true },
   p95Seconds: { title: "Latency (p95)", format: latency },
 };
 const UNLIMITED = { requests: null, errors: null, p95Seconds: null };

@@ -16,6 +16,7 @@ import trio
 
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.network.request_log import CHECK_HEADER
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications import site_check, site_health
 from orchestr8.applications.site_check import ProxyResult
@@ -26,6 +27,7 @@ from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import controller
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
+from orchestr8.master.ingress.routes.check_token import check_token
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_state import is_active
 from orchestr8.pki.ca import certificate_from_pem
@@ -128,7 +130,7 @@ async def _request(
                     if problem := verify(secured.getpeercert(binary_form=True) or b""):
                         return problem
                 on_timeout, on_close = site_check.NO_RESPONSE, site_check.CLOSED
-                await stream.send_all(f"GET / HTTP/1.1\r\nHost: {url.netloc}\r\nUser-Agent: orchestr8\r\n\r\n".encode())
+                await stream.send_all(_request_head(deps.store.view(), url.netloc))
                 while len(response) < _STATUS_BYTES and (data := await stream.receive_some()):
                     response += data
     except trio.TooSlowError:
@@ -141,6 +143,12 @@ async def _request(
         is_lost = isinstance(error, Orchestr8Error) and "reset the connection" not in str(error)
         return site_check.UNREACHABLE if is_lost else on_close
     return int(match[1]) if (match := _STATUS_LINE.match(response)) else on_close
+
+
+def _request_head(view: View, host: str) -> bytes:
+    """The token tells the proxy that this is no visitor. The proxy removes it, so applications see the user agent."""
+    headers = f"Host: {host}\r\nUser-Agent: orchestr8\r\n{CHECK_HEADER}: {check_token(view)}\r\n"
+    return f"GET / HTTP/1.1\r\n{headers}\r\n".encode()
 
 
 def _expects_proxy_header(deps: FeatureDeps, node_address: str) -> bool:

@@ -64,6 +64,7 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
     if not any(backend.weight > 0 for backend in rule.backends):
         return [*lines, _reject_line(rule, 500, "", is_http=True)]
     return [
+        "option abortonclose",  # or a request whose client has given up would wait for an hour, and go unnoticed
         *_timeouts(rule.timeouts),
         *_lua_filters(rule, files),
         *lines,

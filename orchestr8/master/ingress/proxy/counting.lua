@@ -6,20 +6,25 @@
 -- counting.py defines FILE, PAGES_FILE, TABLE and COLUMNS.
 
 local FILE_BYTES_MAX = 1024 * 1024 -- while no worker takes the file, counts wait in `pending`
+local LOG_DELAY_MILLISECONDS = 50 -- for the log line of a request that has just been counted
 local REQUESTS, ERRORS, FIRST_BUCKET = 1, 2, 3
 local has_drained = false -- the process is stopping, and has no requests left
 local report_seconds = 2 + backend_count // 200 -- a report reads every backend, so many make it rarer
 
 local seen, pending = {}, {}
 
+-- request_log.lua also calls this, because HAProxy's counters include the masters' checks, and have no timeouts.
+local function adjust_count(site, column, change)
+    local row = pending[site] or {}
+    pending[site], row[column] = row, (row[column] or 0) + change
+end
+
 local function add(site, column, counter, value, weight)
     local before = seen[counter] or 0
     if value ~= before then
         seen[counter] = value
-        local row = pending[site] or {}
-        pending[site] = row
         -- A stopping process empties its stick tables, so a counter can start again.
-        row[column] = (row[column] or 0) + (value > before and value - before or value) * weight
+        adjust_count(site, column, (value > before and value - before or value) * weight)
     end
 end
 
@@ -69,24 +74,46 @@ local function report_pages()
     append(PAGES_FILE, lines, FILE_BYTES_MAX)
 end
 
-local function report()
-    collect()
-    local lines = {}
+-- A count is negative if a check was logged after the counters were read, and then waits for the next report.
+local function write_counts()
+    local lines, written = {}, {}
     for site, row in pairs(pending) do
+        local counts = {}
         for column = 1, COLUMNS do
-            row[column] = row[column] or 0
+            counts[column] = math.max(row[column] or 0, 0)
         end
-        local uid = uids[site:match("^[^/]*")]
-        local uid_line = uid and "# " .. uid .. "\n" or ""
-        lines[#lines + 1] = ("%s%d %s %s\n"):format(uid_line, os.time(), site, table.concat(row, " "))
+        if math.max(table.unpack(counts)) > 0 then
+            local uid = uids[site:match("^[^/]*")]
+            local uid_line = uid and "# " .. uid .. "\n" or ""
+            lines[#lines + 1] = ("%s%d %s %s\n"):format(uid_line, os.time(), site, table.concat(counts, " "))
+            written[site] = counts
+        end
     end
-    if append(FILE, lines, FILE_BYTES_MAX) then
-        pending = {}
+    for site, counts in pairs(append(FILE, lines, FILE_BYTES_MAX) and written or {}) do
+        for column, count in ipairs(counts) do
+            adjust_count(site, column, -count)
+        end
+    end
+    for site, row in pairs(pending) do
+        local is_empty = true
+        for _, count in pairs(row) do
+            is_empty = is_empty and count == 0
+        end
+        pending[site] = not is_empty and row or nil
     end
     report_pages()
 end
 
-before_exit(report)
+local function report()
+    collect()
+    core.msleep(LOG_DELAY_MILLISECONDS)
+    write_counts()
+end
+
+before_exit(function()
+    collect()
+    write_counts()
+end)
 
 -- The session keeps a stopping process alive until it has reported its last requests.
 core.register_task(function()

@@ -28,6 +28,7 @@ TIMED_PER_SECOND = 50  # of each backend
 SAMPLE_WEIGHT = 32  # beyond that, one of this many requests is timed
 _TABLE = "latency"
 _RESPONSE = "http-response"
+_IS_CHECK = "{ var(txn.is_check) -m found }"
 TABLE = section_text(f"backend {_TABLE}", ["stick-table type string len 64 size 200k store http_req_cnt"])
 
 
@@ -49,8 +50,9 @@ def frontend_lines(files: Files) -> Iterator[str]:
     yield f"{REQUEST} set-var(txn.started) date(0,us)"
     yield f"{_RESPONSE} set-var(txn.weight) int({SAMPLE_WEIGHT}) if {{ rand({SAMPLE_WEIGHT}) eq 0 }} !timed"
     yield f"{_RESPONSE} set-var(txn.bucket) {elapsed} if timed"
-    yield f"{_RESPONSE} track-sc2 be_name,concat(/,txn.bucket),concat(/,txn.weight) table {_TABLE} if timed"
-    yield f"{_RESPONSE} lua.sample_page if {{ var(txn.page) -m found }} {{ status 200 304 }}"
+    key = "be_name,concat(/,txn.bucket),concat(/,txn.weight)"
+    yield f"{_RESPONSE} track-sc2 {key} table {_TABLE} if timed !{_IS_CHECK}"
+    yield f"{_RESPONSE} lua.sample_page if {{ var(txn.page) -m found }} {{ status 200 304 }} !{_IS_CHECK}"
 
 
 def backend_lines(rule: Rule) -> list[str]:

@@ -14,7 +14,7 @@ from orchestr8.master.ingress.proxy.filters import REQUEST, answer
 from orchestr8.master.ingress.routes.model import RuleBackend
 
 _MAP, _TABLE = "held.map", "held"  # as in the scripts
-# In a frontend, this only makes HAProxy 2.6 notice that a waiting client has closed. A backend would abort any request.
+# In a frontend, this only makes HAProxy 2.6 notice that a waiting client has closed.
 FRONTEND_DEFAULTS = ("option abortonclose",)
 # An inner frontend has no TCP connection that hold.lua could look up, so the outer one sends its peer's endpoint.
 OUTER_FRONTEND_LINE = "unique-id-format %[fc_src]:%[fc_src_port]"

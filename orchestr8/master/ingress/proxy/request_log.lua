@@ -7,6 +7,7 @@ do
     local LINES_PER_SECOND = 100 -- of each flow
     local LOG_BYTES_MAX = 4 * 1024 * 1024
     local METHOD_CHARS, PATH_CHARS = 20, 200
+    local TIMEOUT_MILLISECONDS = 4000 -- a client that leaves sooner has probably just moved on
     local CLIENT_LEFT, BAD_GATEWAY = 499, 502
     local END_MARK = "end of the request log"
     -- An RFC 5424 header comes first. A line of no_replay.lua has "- " in place of the structured data.
@@ -57,12 +58,19 @@ do
     local function add(is_check, backend, key, kind, every, ended, duration, status, state, id, method, path)
         local site = sites[backend]
         local uid = site and uids[site:match("^[^/]*")]
+        status, duration = tonumber(status) or 0, math.max(tonumber(duration) or 0, 0)
+        local has_response = tonumber(kind) ~= nil
+        local has_left = not has_response and state:sub(1, 1) == "C"
+        if site and is_check == "1" then
+            adjust_count(site, REQUESTS, -1)
+            adjust_count(site, ERRORS, status // 100 == 5 and -1 or 0)
+        elseif site and has_left and state:sub(2, 2) == "H" and status < 500 and duration >= TIMEOUT_MILLISECONDS then
+            adjust_count(site, ERRORS, tonumber(every) or 1)
+        end
         if not uid or is_check == "1" then
             return
         end
-        status, duration = tonumber(status) or 0, math.max(tonumber(duration) or 0, 0)
-        local has_response = tonumber(kind) ~= nil
-        if not has_response and state:sub(1, 1) == "C" then
+        if has_left then
             status = CLIENT_LEFT
         elseif status < 100 then
             status = BAD_GATEWAY

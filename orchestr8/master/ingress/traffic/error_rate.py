@@ -98,7 +98,7 @@ def error_rate_problems(view: View, traffic: GatheredTraffic, known: Sequence[Pr
         problem = Problem(
             reason="HighErrorRate",
             cause=f"{errors / requests:.0%} of the requests for {host} failed: {errors} of {requests} in the last "
-            f"{_WINDOW_MINUTES} minutes got a 5xx response",
+            f"{_WINDOW_MINUTES} minutes got a 5xx response or timed out",
             hurts=affected_object("service", namespace, name),
             remedy=f"orchestr8 top sites -n {namespace} --since 1h  # if it began with a deploy, roll that back",
             since=since,

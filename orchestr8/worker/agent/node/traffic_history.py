@@ -133,7 +133,7 @@ class SiteCounts:
             series.add_histogram(labels, "orchestr8_site_latency_seconds", latency)
         series.describe(
             orchestr8_site_requests_total="Number of requests that this node's proxies have finished.",
-            orchestr8_site_errors_total="Number of responses with a 5xx status, from the application or the proxy.",
+            orchestr8_site_errors_total="Number of 5xx responses, and of requests whose client gave up waiting.",
             orchestr8_site_latency_seconds="Time until the application's response headers. Busy sites are sampled.",
         )
         return series.text()

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import csv
 import http.client
+import re
 import time
 import uuid
 
 import msgspec
 import pytest
 
+from orchestr8.api.network.request_log import CHECK_HEADER
 from orchestr8.api.network.site_traffic import ERRORS, FIRST_BUCKET, REQUESTS, add_rows, percentile_seconds
 from orchestr8.master.ingress.proxy.counting import SAMPLE_WEIGHT
 from orchestr8.master.ingress.routes.model import HostPattern, Listener, Routes, Rule, RuleBackend, VirtualHost
@@ -56,6 +58,40 @@ def test_failures_of_the_server_and_of_the_proxy_count_as_errors(proxy, echoes):
     proxy.serve(_routes(host="errors.lab"))
     assert [*statuses, proxy.ask(HTTP, "errors.lab").status] == [502, 200, 200, 502, 503]
     assert _wait_for(proxy, "errors.lab", 5)[ERRORS] == 3
+
+
+def test_checks_are_not_counted(proxy, echoes):
+    check = {CHECK_HEADER: "0123456789abcdef"}
+    routes = _routes(echoes.start("web"), host="checked.lab")
+    proxy.serve(msgspec.structs.replace(routes, check_token=check[CHECK_HEADER]))
+    for _ in range(20):
+        assert proxy.ask(HTTP, "checked.lab", headers=check).status == 200
+    assert proxy.ask(HTTP, "checked.lab", "/crash/check", method="POST", headers=check).status == 502
+    assert proxy.ask(HTTP, "checked.lab").status == 200
+    row = _wait_for(proxy, "checked.lab", 1)
+    assert (row[ERRORS], sum(row[FIRST_BUCKET:])) == (0, 1)
+
+
+def test_a_client_that_gives_up_after_a_long_wait_is_an_error(proxy, echoes):
+    def send(method: str):
+        peer = proxy.connect(HTTP)
+        head = f"{method} / HTTP/1.1\r\nHost: hung.lab\r\nContent-Length: 0\r\nx-echo-delay: 600\r\n\r\n"
+        peer.sendall(head.encode())
+        return peer
+
+    def wait_for_age(count: int, seconds: int) -> None:
+        def ages() -> list[int]:
+            return [int(each) for each in re.findall(r"srv=s0.* age=(\d+)s", proxy.query("show sess"))]
+
+        until("the requests have waited", ages, holds=lambda found: sum(each >= seconds for each in found) == count)
+
+    proxy.serve(_routes(echoes.start("web"), host="hung.lab"))
+    with send("GET"), send("POST"):
+        wait_for_age(2, 0)
+    assert _wait_for(proxy, "hung.lab", 2)[ERRORS] == 0
+    with send("GET"), send("POST"):
+        wait_for_age(2, 6)
+    assert _wait_for(proxy, "hung.lab", 4)[ERRORS] == 2
 
 
 def test_get_that_fails_on_a_reused_connection_and_on_every_retry_counts_as_an_error(proxy, echoes, request):
