@@ -26,10 +26,14 @@ class PlanWriter:
 
     async def write(self, select: Callable[[ReleasePlan], Iterable[Document]]) -> None:
         """Write one part of the plan. A concurrent change causes a new plan."""
-        if self._latest is not None and all(object_key(each) in self.written for each in select(self._latest)):
-            return  # a new plan could only fail the release
+        reusable = self._latest
+        if reusable is not None:
+            if not (unwritten := [key for key in map(object_key, select(reusable)) if key not in self.written]):
+                return  # a new plan could only fail the release
+            reusable = reusable if self._is_reusable(reusable, unwritten) else None
         for remaining in reversed(range(WRITE_ATTEMPTS)):
-            plan = self._latest = await self._plan()
+            plan = self._latest = reusable or await self._plan()
+            reusable = None
             try:
                 for each in select(plan):
                     if object_key(each) not in self.written:
@@ -38,6 +42,19 @@ class PlanWriter:
             except RequestRejected as error:
                 if error.status != 409 or not remaining:
                     raise
+
+    def _is_reusable(self, plan: ReleasePlan, keys: Sequence[ObjectKey]) -> bool:
+        """A plan reads every workload, so they share one while their objects are unchanged.
+
+        The main workload and the site depend on further objects, such as Secrets, so they always get a new plan.
+        """
+
+        def is_unchanged(key: ObjectKey) -> bool:
+            stored = self._session.view.stored(key[0], self._session.namespace, key[1])
+            version = plan.live[key]["metadata"]["resourceVersion"] if key in plan.live else None
+            return key in plan.applied or version == (stored and str(stored.revision))
+
+        return keys[-1][0] in WORKLOAD_KINDS and keys[-1] != plan.main_key and all(map(is_unchanged, keys))
 
     async def _write(self, plan: ReleasePlan, document: Document) -> None:
         session, key = self._session, object_key(document)
