@@ -95,7 +95,7 @@ class Reader:
         ):
             return False  # these are the versions from before the login left the namespace
         namespace = key.name if key.kind == "Namespace" else key.namespace
-        if namespace and self._is_from_earlier_namespace(entry, namespace):
+        if namespace and self.is_from_earlier_namespace(entry, namespace):
             namespace = ""
         cache_key = key.kind, namespace, key.name if key == self._subject else "", entry.is_event
         if cache_key not in self._allowed:
@@ -115,11 +115,11 @@ class Reader:
         The data of a deleted namespace is only for users who could have mounted it in any namespace.
         """
         name = entry.key.namespace
-        if self._view.get(Namespace, "", name) is not None and not self._is_from_earlier_namespace(entry, name):
+        if self._view.get(Namespace, "", name) is not None and not self.is_from_earlier_namespace(entry, name):
             return True
         return self._may(Attributes("create", "", "persistentvolumeclaims"))
 
-    def _is_from_earlier_namespace(self, entry: HistoryEntry, name: str) -> bool:
+    def is_from_earlier_namespace(self, entry: HistoryEntry, name: str) -> bool:
         if name not in self._namespace_starts:
             creations = [each for each in self._revisions.of(Key("Namespace", "", name)) if each.reason == CREATED]
             live = self._view.get(Namespace, "", name)

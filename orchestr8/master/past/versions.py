@@ -126,6 +126,8 @@ async def read_version(api: RequesterApi, at: dt.datetime, *, is_undo: bool) -> 
             if key.kind == CLAIM and not is_undo:
                 last_of_claims.setdefault(key, entry)
             continue
+        if reader.is_from_earlier_namespace(entry, api.namespace) and not reader.sees(entry):
+            continue  # even an error would reveal the names of that namespace's objects
         version.json[key] = entry.before
         version.errors.pop(key, None)
         if not reader.sees(entry):
