@@ -27,7 +27,7 @@ from orchestr8.applications.update_labels import update_mode
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import unfinished_requests
-from orchestr8.master.access.owners import Owner
+from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_loaded_image
@@ -119,12 +119,15 @@ class ImageFollower:
     async def run(self, _: StartedJob) -> None:
         while app := find_application(self._deps.store.view(), self._meta.namespace, self._meta.name):
             seen = ObservedApplication(self._deps.store.view(), self._meta.namespace, self._meta.name)
-            if not (app.has_new_spec or seen.unfinished):
-                await self._advance(app, seen)
+            # A revocation is stored even during the pause, because it expires.
+            user, updater = self._find_user(app), find_updater(seen.view, app)
+            is_paused = user and updater and updater.is_login_expired(self._deps.clock.now())
+            if not (app.has_new_spec or seen.unfinished or is_paused):
+                await self._advance(app, seen, user)
             await trio.sleep(min(self._every_seconds, _TICK_SECONDS))
 
-    async def _advance(self, app: Application, seen: ObservedApplication) -> None:
-        deps, user = self._deps, self._find_user(app)
+    async def _advance(self, app: Application, seen: ObservedApplication, user: Identity | None) -> None:
+        deps = self._deps
         users = _followed_tags(seen)
         tags = {name: each[0] for name, each in users.items()}
         known = {each.name: each for each in app.status.images}
@@ -157,7 +160,7 @@ class ImageFollower:
         """Return None if the labels of the image that runs exclude it."""
         tag = users[0]
         if user is None:
-            return replace(image, error="the user who turned on the updates has lost access: deploy with --every again")
+            return replace(image, error="the user who last deployed or edited it has lost access: deploy it again")
         if not re.search(tag.major, parse(image.name).tag or ""):
             return replace(image, error="the tag of a database server must name its major version")
         if tag.pod is None:
@@ -203,8 +206,7 @@ class ImageFollower:
 
     def _find_user(self, app: Application) -> Identity | None:
         view = self._deps.store.view()
-        uid, owner = reveal(view, app.status.updater, tuple[str, Owner]) if app.status.updater else ("", None)
-        return owner.active_identity(view, self._deps.trust.revoked) if owner and uid == self._meta.uid else None
+        return owner.active_identity(view, self._deps.trust.revoked) if (owner := find_updater(view, app)) else None
 
 
 def _update_request(seen: ObservedApplication, images: dict[str, str]) -> ReleaseRequest:

@@ -53,6 +53,11 @@ def log_permission(namespace: str, pod: str = "") -> Attributes:
     return Attributes("get", "", "pods", "log", namespace, pod)
 
 
+def find_owner(view: View, channel: Channel) -> Owner | None:
+    ownership = _decode(_find_record(view, channel.uid))
+    return ownership.owner if ownership and ownership.version == channel.version else None
+
+
 def find_log_reader(deps: ApiDeps, channel: Channel) -> tuple[Identity | None, str]:
     """Return the user whose permissions decide which logs the channel receives, or None if it receives none.
 
@@ -68,6 +73,8 @@ def find_log_reader(deps: ApiDeps, channel: Channel) -> tuple[Identity | None, s
         return None, f"{owner.user} {_LOST_ACCESS}"
     if provider := owner.removed_provider(view):
         return None, f"{owner.user} logged in through {provider}, which is no longer a single sign-on provider"
+    if owner.is_login_expired(deps.clock.now()):
+        return None, owner.describe_expired_login()
     namespaces = channel.settings.namespaces or ("", *(each.name for each in view.stored_list("Namespace")))
     if not any(is_allowed(owner.identity, log_permission(each), view) for each in namespaces):
         return None, f"{owner.user} may no longer read logs"

@@ -13,6 +13,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import BadRequest
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.owners import LOG_IN_AGAIN
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import version_info
@@ -121,6 +122,8 @@ class SourceReader:
                 "single sign-on provider of this cluster",
                 ADD_AGAIN,
             )
+        if source.owner.is_login_expired(self._deps.clock.now()):
+            raise SourceFailure(f"its owner {source.owner.describe_expired_login()}", LOG_IN_AGAIN)
         if denial := self._denial(Attributes("update", resource="configmaps", namespace=source.namespace)):
             raise SourceFailure(f"the source's owner may no longer sync it: {denial}", self.permissions_remedy)
 

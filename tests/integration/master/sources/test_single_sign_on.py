@@ -15,6 +15,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.main import OWNER_RECORDS, with_oidc
 from orchestr8.master.sources import record
+from orchestr8.master.status.problems.logins import expiring_logins
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.oidc_issuer import Issuer
@@ -57,7 +58,8 @@ class Masters:
 
     async def log_in(self, issued_at, *groups, provider=""):
         """Present a token to the master that is not the leader, and return the groups that the source then has."""
-        await self.follower.authenticate(self.issuer.token(provider, iat=issued_at, groups=groups))
+        expiry = int(self.leader.api.deps.clock.now().timestamp()) + 3_600
+        await self.follower.authenticate(self.issuer.token(provider, iat=issued_at, exp=expiry, groups=groups))
         await trio.testing.wait_all_tasks_blocked()
         return self.groups()
 
@@ -128,3 +130,59 @@ async def test_source_of_an_older_master_can_only_lose_groups(leader, masters, g
     source["owner"] = {name: source["owner"][name] for name in ("user", "groups", "uid", "since")}
     leader.api.store.put(msgspec.structs.replace(stored, data={"source.json": json.dumps(source)}))
     assert await masters.log_in(200, "dev", "admins") == await masters.log_in(300, "dev", "admins") == kept
+
+
+DAY = 86_400
+
+
+@pytest.fixture
+def wait_days(leader, monkeypatch):
+    """Return a function that moves the masters' wall clock, and returns the new Unix time."""
+
+    def wait(days):
+        clock = leader.api.deps.clock
+        monkeypatch.setattr(clock, "_epoch_seconds", clock._epoch_seconds + days * DAY)
+        return int(clock.now().timestamp())
+
+    return wait
+
+
+def notices(leader):
+    return list(expiring_logins(leader.api.store.view(), leader.api.deps.clock.now()))
+
+
+async def test_source_pauses_30_days_after_the_last_login_and_says_so_14_days_before(leader, masters, wait_days):
+    await masters.add_source()
+    await masters.log_in(wait_days(10), "ops")
+    revision = leader.api.store.revision
+    await masters.log_in(wait_days(0.5), "ops")
+    assert leader.api.store.revision == revision
+    await masters.log_in(wait_days(15), "ops", provider="/other")
+    assert not notices(leader)
+    wait_days(1)
+    (notice,) = notices(leader)
+    assert (notice.reason, notice.hurts) == ("LoginExpiring", "source default/shop") and JO in notice.cause
+    wait_days(13)
+    assert not (await leader.sync()).error
+    now = wait_days(1)
+    leader.repository.requests.clear()
+    status = await leader.sync({"c.yaml": config_map("c")})
+    assert "has not used single sign-on for 30 days" in status.error and "orchestr8 login" in status.remedy
+    assert not leader.repository.requests and "c" not in leader.maps()
+    await masters.log_in(now, "ops")
+    await leader.until(lambda: "c" in leader.maps())
+    assert not notices(leader)
+
+
+async def test_source_of_version_0_3_gets_30_days_from_the_upgrade(leader, masters, wait_days):
+    await masters.add_source()
+    wait_days(100)
+    stored = leader.api.store.view().get(ConfigMap, *KEY[1:])
+    source = json.loads(stored.data["source.v3.json"])
+    del source["owner"]["renewedAt"]
+    leader.api.store.put(msgspec.structs.replace(stored, data={"source.v3.json": json.dumps(source)}))
+    await leader.until(lambda: record.read(leader.api.store.view(), KEY).owner.renewed_at)
+    wait_days(29)
+    assert not (await leader.sync()).error
+    wait_days(2)
+    assert "30 days" in (await leader.sync()).error

@@ -23,6 +23,7 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.route_table import ROUTES
+from orchestr8.master.status.problems.logins import expiring_logins
 from orchestr8.problems import CrashLog, RecentStatus, by_id
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.object_paths import collection_of, role_binding
@@ -124,6 +125,18 @@ async def test_logs_stop_while_the_provider_is_removed(master):
     await master.configure()
     assert "no longer a single sign-on provider" in await master.logs()
     await master.configure(master.issuer.entry())
+    assert await master.logs() == "sent"
+
+
+async def test_logs_pause_30_days_after_the_last_login(master, monkeypatch):
+    await master.add_with_token()
+    clock = master.api.deps.clock
+    monkeypatch.setattr(clock, "_epoch_seconds", clock._epoch_seconds + 30 * 86_400)
+    assert "has not used single sign-on for 30 days" in await master.logs()
+    assert [each.reason for each in expiring_logins(master.api.store.view(), clock.now())] == ["LoginExpired"]
+    now = int(clock.now().timestamp())
+    await master.oidc.authenticate(master.issuer.token(iat=now, exp=now + 60))
+    await trio.testing.wait_all_tasks_blocked()
     assert await master.logs() == "sent"
 
 

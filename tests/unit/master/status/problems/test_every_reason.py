@@ -52,6 +52,7 @@ NO_COMMAND = {
         PodRangeUnsuitable AddressRangesDiffer""",
     "a third-party driver is missing or failing, and the cause quotes its error": """
         DriverFailing FailedUnmount FailedUnprepare""",
+    "another user must log in at the single sign-on provider": "LoginExpiring LoginExpired",
     "it ends by itself": """
         LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
         VolumeRebuilding ImageRestoring NodeStalled BuildWaiting BuildBlocking ArchiveGap""",
