@@ -3,27 +3,43 @@
 from __future__ import annotations
 
 import hmac
+from collections.abc import Iterable
 
 import msgspec
 
 from orchestr8.api.application import Application
+from orchestr8.applications.edited_fields import WHOLE_SPEC, FieldPath
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.master.access.owners import Owner
 from orchestr8.store.view import View
 
 
 class ApplicationWriter(msgspec.Struct, frozen=True, omit_defaults=True):
-    """``revision`` is that of the store, which reveals a later restore of the cluster's state."""
+    """``revision`` is that of the store, which reveals a later restore of the cluster's state.
+
+    ``fields`` are those of the spec that the owner has set. Version 0.3.0 does not record them.
+    """
 
     owner: Owner
     revision: int
     is_revert: bool = False
+    fields: list[FieldPath] | None = None
+
+    def own_fields(self, app: Application) -> list[FieldPath] | None:
+        """Return None if they cannot be told from those of an earlier edit."""
+        return [WHOLE_SPEC] if self.fields is None and not app.status.held_for else self.fields
 
 
 def with_writer(
-    view: View, app: Application, owner: Owner, *, is_deletion: bool = False, is_revert: bool = False
+    view: View,
+    app: Application,
+    owner: Owner,
+    fields: Iterable[FieldPath] = (),
+    *,
+    is_deletion: bool = False,
+    is_revert: bool = False,
 ) -> Application:
-    text = msgspec.json.encode(ApplicationWriter(owner, view.revision, is_revert)).decode()
+    text = msgspec.json.encode(ApplicationWriter(owner, view.revision, is_revert, sorted(fields))).decode()
     sealed = f"{_seal(view, app, text, is_deletion=is_deletion)} {text}"
     return app.with_status(msgspec.structs.replace(app.status, writer=sealed))
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -11,20 +12,33 @@ from msgspec.structs import replace
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.application import DOWN, FINALIZER, RELEASING, STORED_KIND, Application, BuildOptions, ReleaseSummary
+from orchestr8.api.application import (
+    DOWN,
+    FINALIZER,
+    RELEASING,
+    STORED_KIND,
+    Application,
+    ApplicationSource,
+    ApplicationSpec,
+    BuildOptions,
+    ReleaseSummary,
+)
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.machinery.deletion import is_finished
 from orchestr8.api.meta import without_finalizer
 from orchestr8.api.operation import FAILED, PENDING, RELEASE, ReleaseParameters
+from orchestr8.applications.edited_fields import FieldPath, with_fields
+from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.release_request import release_target
-from orchestr8.applications.spec import differing_fields
+from orchestr8.applications.spec import differing_fields, synchronized, with_options
 from orchestr8.applications.spec_edits import edit_problems, edit_request, follow_request
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, TooManyRequests
 from orchestr8.master.access.application_writers import sealed_writer
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.updaters import concealed_updater
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.applications.following import follow_branch, has_foreign_options
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
 from orchestr8.master.applications.requester import RequesterApi
@@ -37,7 +51,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources.branches import combined_step
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.state.concealment import conceal
+from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
 
@@ -56,6 +70,14 @@ def application_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
             yield LeaderJob((meta.uid, app.spec.updates, app.status.updater), ImageFollower(deps, app).run, namespace)
 
 
+def _spec_before_options(seen: ObservedApplication) -> ApplicationSpec:
+    """Return the spec without the branch's latest options. It has no source if no earlier ones are known."""
+    earlier = ObservedApplication(seen.view, seen.namespace, seen.name)
+    options = seen.source.application.released_options if seen.source and seen.source.application else ""
+    earlier.branch = reveal(seen.view, options, FollowRequest) if options else None
+    return earlier.spec if options else replace(earlier.spec, source=ApplicationSource())
+
+
 class _ApplicationWrite:
     """One generation of an Application. The runner repeats its work until the object shows that it is done."""
 
@@ -64,38 +86,57 @@ class _ApplicationWrite:
         self._namespace, self._name = app.obj.metadata.namespace, app.obj.metadata.name
 
     async def release(self, _: StartedJob) -> None:
-        seen, spec, writer = self._observe(), self._app.spec, self._writer()
+        seen, writer = self._observe(), self._writer()
+        sealed = sealed_writer(seen.view, self._app)
         release = ReleaseSummary(phase=PENDING, generation=self._app.generation, arrival=seen.view.revision)
-        # The next push would use the options of a failed release.
-        has_pending_options = seen.source and seen.source.application and seen.source.application.has_new_options
-        if writer is None:
+        if writer is None or sealed is None or (fields := sealed.own_fields(self._app)) is None:
             message = (
-                "the edit was ignored, because it has no valid seal, comes from a restored state, or its writer has "
-                "lost access: repeat it"
+                "the edit was ignored, because it has no valid seal, comes from a restored state or an older master, "
+                "or its writer has lost access: repeat it"
             )
             await self._accept(replace(release, phase=FAILED, message=message), is_held=False)
-        elif seen.unfinished:
+            return
+        source = seen.source
+        is_foreign = source is not None and has_foreign_options(seen.view, source, writer.user)
+        if seen.unfinished or (source and is_foreign and seen.awaits_commit and not source.status.error):
             return  # the difference is known only after they have ended
-        elif seen.workloads and not has_pending_options and not differing_fields(spec, seen.spec):
+        live = _spec_before_options(seen) if is_foreign else seen.spec
+        # The next push would use the options of a failed release.
+        has_pending_options = source and source.application and source.application.has_new_options
+        try:
+            is_own_pending = has_pending_options and not is_foreign and (seen.awaits_commit or not seen.workloads)
+            base = with_options(live, seen.branch.release) if is_own_pending and seen.branch else live
+            spec = self._own_spec(base, fields)
+            is_needed = not seen.workloads or has_pending_options or differing_fields(spec, live)
+            steps = await self._start(seen, writer, spec, live) if is_needed else None
+        except (Orchestr8Error, msgspec.ValidationError) as error:
+            if isinstance(error, Orchestr8Error) and (is_transient(error) or isinstance(error, TooManyRequests)):
+                raise
+            release, steps = replace(release, phase=FAILED, message=str(error)), []
+        if steps is None:
             await self._accept(None, is_held=False)
         else:
-            try:
-                steps = await self._start(seen, writer)
-            except (Orchestr8Error, msgspec.ValidationError) as error:
-                if isinstance(error, Orchestr8Error) and (is_transient(error) or isinstance(error, TooManyRequests)):
-                    raise
-                release, steps = replace(release, phase=FAILED, message=str(error)), []
             operation = steps[0].writes[0].key.name if steps else ""
             await self._accept(replace(release, operation=operation), *steps, is_held=True)
 
-    async def _start(self, seen: ObservedApplication, writer: Identity) -> list[TransactionStep]:
+    def _own_spec(self, base: ApplicationSpec, fields: Collection[FieldPath]) -> ApplicationSpec:
+        """Return the spec without the fields that other users have written, but that have not taken effect."""
+        with suppress(msgspec.ValidationError):
+            spec = with_fields(synchronized(self._app.spec, base), self._app.spec, fields)
+            if spec.source.image or spec.source.git or spec.source.upload:
+                return spec
+        raise BadRequest("the edit depends on fields of another user's failed edit: apply a manifest with all fields")
+
+    async def _start(
+        self, seen: ObservedApplication, writer: Identity, spec: ApplicationSpec, live: ApplicationSpec
+    ) -> list[TransactionStep]:
         """Follow the branch, or return the steps that start the release. The first one creates its operation."""
-        deps, view, spec = self._deps, seen.view, self._app.spec
-        for each in edit_problems(self._namespace, self._name, spec, seen.spec if seen.workloads else None):
+        deps, view = self._deps, seen.view
+        for each in edit_problems(self._namespace, self._name, spec, live if seen.workloads else None):
             raise BadRequest(f"{each.field}: {each.message}")  # the objects have changed since the admission
-        request = edit_request(self._namespace, self._name, spec, seen.spec, seen.image)
+        request = edit_request(self._namespace, self._name, spec, live, seen.image)
         if spec.source.git:
-            await follow_branch(deps, writer, follow_request(spec, request, await self._build_args(seen, writer)))
+            await follow_branch(deps, writer, follow_request(spec, request, await self._build_args(writer, spec, live)))
             return []
         parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
         wanted = operation_spec(RELEASE, release_target(request), parameters)
@@ -105,9 +146,11 @@ class _ApplicationWrite:
             *filter(None, [self._unfollow(writer, view)]),
         ]
 
-    async def _build_args(self, seen: ObservedApplication, writer: Identity) -> dict[str, str] | None:
+    async def _build_args(
+        self, writer: Identity, spec: ApplicationSpec, live: ApplicationSpec
+    ) -> dict[str, str] | None:
         """Return None to keep the arguments of `deploy URL`, which the spec does not show."""
-        name, earlier = ((each.source.build or BuildOptions()).args_secret for each in (self._app.spec, seen.spec))
+        name, earlier = ((each.source.build or BuildOptions()).args_secret for each in (spec, live))
         if not name:
             return {} if earlier else None
         if (secret := await RequesterApi(self._deps, writer, self._namespace).find("Secret", name)) is None:
@@ -120,11 +163,12 @@ class _ApplicationWrite:
             status = replace(status, current_release=release or status.current_release)
             writer = sealed_writer(view := self._deps.store.view(), app)
             if app.spec.updates.every_seconds and writer and not writer.is_revert:
-                updater = conceal(view, (app.obj.metadata.uid, writer.owner), self._deps.names.uid())
-                status = replace(status, updater=updater)
+                status = replace(status, updater=concealed_updater(view, app, writer.owner, self._deps.names.uid()))
             if release and release.phase == PENDING:
                 status = replace(status, health=RELEASING, message="")
-            return app.with_status(status).with_observed_spec(app.spec).obj
+            observed = app.with_status(status).with_observed_spec(app.spec)
+            # The seal stays valid as long as the spec holds the edit, and tells the next edit whose fields these are.
+            return observed.with_status(replace(observed.status, writer=app.status.writer if is_held else "")).obj
 
         await self._change(accepted, *steps)
 

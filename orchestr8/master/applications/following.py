@@ -22,10 +22,10 @@ from orchestr8.applications.objects import ApplicationOrigin, normalize_host
 from orchestr8.applications.origin import check_same_origin, dockerfile_name, repository_name
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.copy_permissions import check_may_clone
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.calls import check_calls
-from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
 from orchestr8.master.sources.record import FollowedApplication, Source
 from orchestr8.master.sources.release_history import with_outcomes
@@ -58,13 +58,11 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
             )
         of_project = is_project(view, app.namespace, app.name)
         has_new_build = False
-        if followed is not None:
-            earlier = reveal(view, followed.options, FollowRequest)
-            options = _with_earlier(view, request, earlier, followed)
+        if before is not None and (own := _inheritable(view, with_outcomes(view, before), user, request)):
+            earlier = reveal(view, own.options, FollowRequest)
+            options = _with_earlier(view, request, earlier, own)
             _check_same_application(view, request, options, earlier)
-            has_new_build = (
-                followed.has_new_build or options.no_cache or _build_inputs(options) != _build_inputs(earlier)
-            )
+            has_new_build = own.has_new_build or options.no_cache or _build_inputs(options) != _build_inputs(earlier)
             if of_project:
                 kept = with_project_options(options.release, earlier.release, request.release)
                 options = replace(options, release=kept)
@@ -91,12 +89,32 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
             options=concealed,
             has_new_options=True,
             has_new_build=has_new_build,
+            released_options=followed.released_options if followed.has_new_options else followed.options,
             options_generation=number,
             generation=number + given.again,  # as by `source sync`
             paused_generation=number if stays_paused else None,
         )
 
     return await store_source(deps, user, app.namespace, app.name, describe)
+
+
+def has_foreign_options(view: View, source: Source, user: str) -> bool:
+    """Return whether another user has set options with which no release has succeeded."""
+    return bool(source.application and source.application.has_new_options) and not source.owner.is_same_user(user, view)
+
+
+def _inheritable(view: View, source: Source, user: Identity, request: FollowRequest) -> FollowedApplication | None:
+    """Return the state with the options that the user's command keeps, or None if it keeps none."""
+    if (followed := source.application) is None or not has_foreign_options(view, source, user.user):
+        return followed
+    if followed.released_options:
+        return replace(followed, options=followed.released_options, has_new_options=False)
+    if followed.released and request.location.branch is None:  # an earlier release has written the record
+        raise Conflict(
+            f"the options that {source.owner.user} has set for {source.name} were never released, so they are not "
+            "kept: repeat the command with --branch and all other options for the repository and the build"
+        )
+    return None
 
 
 def _build_inputs(request: FollowRequest) -> list[object]:

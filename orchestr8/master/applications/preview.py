@@ -35,7 +35,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     request = authorized_request(call, call.request.json(ReleaseRequest), namespace)
     check_request(request)
     await deps.store.read_barrier()
-    request = completed_request(deps.store.view(), request)
+    request = completed_request(deps.store.view(), request, call.identity)
     # The release will wait for a running operation, which must not fail its preview.
     identity = replace(call.identity, extra={**call.identity.extra, ACTING_OPERATION: ("preview",)})
     api = RequesterApi(deps, identity, namespace)

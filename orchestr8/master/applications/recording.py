@@ -7,13 +7,18 @@ from msgspec.structs import replace
 from orchestr8.api.application import RELEASING, Application, ReleaseSummary
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import PENDING, Operation
-from orchestr8.applications.git_release import with_earlier_options
+from orchestr8.applications.edited_fields import WHOLE_SPEC
+from orchestr8.applications.git_release import with_earlier_options, with_earlier_values
 from orchestr8.applications.origin import is_same_place
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.spec import deployed_source, synchronized, with_options
 from orchestr8.applications.variables import env_files_annotation
 from orchestr8.errors import Conflict
+from orchestr8.master.access.application_writers import sealed_writer, with_writer
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import Owner
+from orchestr8.master.access.updaters import concealed_updater
+from orchestr8.master.apiserver.admission.application_permissions import check_may_run_updates
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.planners.selection import is_recorded
 from orchestr8.master.applications.reconcile import is_defined
@@ -37,8 +42,18 @@ def check_settled(view: View, namespace: str, name: str) -> None:
         )
 
 
-def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
-    """Add the options of a first release that has created no workload, and put the source into the origin.
+def completed_request(view: View, request: ReleaseRequest, user: Identity) -> ReleaseRequest:
+    """Return the request with the options that it inherits. Raises Forbidden if the user could run no update."""
+    request = _with_kept_options(view, request, user)
+    app = find_application(view, request.application.namespace, request.application.name)
+    updates = with_earlier_values(request.updates, app.spec.updates) if app else request.updates
+    if updates.every_seconds and is_recorded(request):
+        check_may_run_updates(view, user, request.application.namespace)
+    return request
+
+
+def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> ReleaseRequest:
+    """Add the options of the user's first release that has created no workload, and put the source into the origin.
 
     The workloads record the origin, so the undo of a release also takes back its source.
     """
@@ -47,6 +62,8 @@ def completed_request(view: View, request: ReleaseRequest) -> ReleaseRequest:
         request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
     app = find_application(view, options.namespace, options.name)
     if not (is_recorded(request) and request.source and app and app.status.kept_options):
+        return request
+    if (writer := sealed_writer(view, app)) is None or not writer.owner.is_same_user(user.user, view):
         return request
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
     new, old = options.origin, kept.application.origin
@@ -85,7 +102,10 @@ def record_step(
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
     status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
     status = status if seen.workloads else replace(status, version="")
-    if request.updates.every_seconds:
-        status = replace(status, updater=conceal(view, (app.obj.metadata.uid, user), uid))
-    changed = app.with_status(status).with_observed_spec(synchronized(app.spec, with_options(spec, request)))
+    spec = synchronized(app.spec, with_options(spec, request))
+    if spec.updates.every_seconds:
+        status = replace(status, updater=concealed_updater(view, app, user, uid))
+    changed = app.with_status(status).with_observed_spec(spec)
+    if not seen.workloads:  # if the release fails, only its author may build on the spec and the kept options
+        changed = with_writer(view, changed, user, [WHOLE_SPEC])
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))

@@ -50,7 +50,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         return json_response(await follow_branch(deps, call.identity, following))
     request = await _checked(deps, call, call.request.json(ReleaseRequest))
     view = deps.store.view()
-    check_request(request := completed_request(view, request))
+    check_request(request := completed_request(view, request, call.identity))
     for build in request.pending_builds:
         check_may_build(call.identity, view, namespace)
         if build.params.secrets:

@@ -31,6 +31,7 @@ from orchestr8.errors import AlreadyExists, Conflict
 from orchestr8.manifests.export import RECORD_KINDS
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.authorization import is_allowed
+from orchestr8.master.apiserver.copy_permissions import check_may_clone
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.builds.ownership import share_with_copy
 from orchestr8.master.clones import record
@@ -38,7 +39,7 @@ from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.clones.host_names import check_copy_hosts
 from orchestr8.master.clones.record import NamespaceCopy
 from orchestr8.master.clones.removal import delete_copy
-from orchestr8.master.clones.request import CLONE, check_may_clone
+from orchestr8.master.clones.request import CLONE
 from orchestr8.master.clones.session import CloneSession
 from orchestr8.master.clones.volumes import check_volumes, copy_volumes, with_earlier_versions
 from orchestr8.master.operations.requested import OperationFailed, OperationRun

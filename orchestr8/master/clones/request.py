@@ -1,4 +1,4 @@
-"""The request for a copy of a namespace, and the conditions under which it is accepted. Pure."""
+"""The request for a copy of a namespace."""
 
 from __future__ import annotations
 
@@ -6,20 +6,11 @@ from typing import Annotated
 
 import msgspec
 
-from orchestr8.api.access.rbac import DEVELOPER_ROLE
-from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import PointInTime
 from orchestr8.applications.clone_selection import CopiedPart
-from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import operation_permission
-from orchestr8.master.apiserver.authorization import check
-from orchestr8.master.state.copy_records import PreviewOf, find_original
-from orchestr8.store.view import View
+from orchestr8.master.state.copy_records import PreviewOf
 
 CLONE = "NamespaceClone"
-NEEDS_ADMINISTRATOR = (
-    "a clone needs a role such as cluster-admin, because it copies objects and data into a new namespace"
-)
 _YEAR_SECONDS = 365 * 86_400
 
 
@@ -48,21 +39,3 @@ class CloneParameters(NamespaceCloneRequest, frozen=True, kw_only=True):
     main_host: str = ""
     rehearsal: str | msgspec.UnsetType = msgspec.UNSET
     images: dict[str, str] | msgspec.UnsetType = msgspec.UNSET  # replacements for tags that may have moved
-
-
-def check_may_clone(view: View, user: Identity, source: str, copy: str = "", action: str = "a clone") -> None:
-    """Raise Forbidden unless the user could read the source's Secrets and data.
-
-    Omit ``copy`` for a preview or rehearsal, which the leader names and deletes, and in which the source's roles apply.
-    For any other copy, and for a copy of a copy, the user must also be allowed to create and delete the namespace.
-    """
-    if copy or find_original(view, source):
-        check(user, Attributes("create", resource="namespaces"), view, NEEDS_ADMINISTRATOR)
-        check(user, Attributes("delete", resource="namespaces", namespace=copy, name=copy), view, NEEDS_ADMINISTRATOR)
-    explanation = f"{action} needs the role {DEVELOPER_ROLE} or admin, because it copies the namespace's data"
-    for permission in (
-        Attributes("list", resource="secrets", namespace=source),
-        Attributes("create", resource="pods", namespace=source),
-        operation_permission("create", source),
-    ):
-        check(user, permission, view, explanation)

@@ -17,13 +17,14 @@ from orchestr8.api.validation import syntax
 from orchestr8.applications.objects import host_problem, normalize_host
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.apiserver.copy_permissions import NEEDS_ADMINISTRATOR, check_may_clone
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.clones import record
 from orchestr8.master.clones.operation import already_exists
-from orchestr8.master.clones.request import CLONE, NEEDS_ADMINISTRATOR, NamespaceCloneRequest, check_may_clone
+from orchestr8.master.clones.request import CLONE, NamespaceCloneRequest
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep

@@ -12,7 +12,10 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
+from orchestr8.api.application import ApplicationStatus
 from orchestr8.api.encoding import codec
+from orchestr8.api.operation import SUCCEEDED, convert_or_default
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
@@ -124,7 +127,19 @@ def choose(
     json = (entry.after or entry.before) if to is not None else entry.before
     if not json:
         raise NotFound(f"revision {entry.revision} created {label}, so there is nothing before it: delete it instead")
+    if entry.key.kind == APPLICATION_KIND and entry.reason != DELETED and _holds_unreleased_edit(json):
+        raise Conflict(
+            f"{label} was not reverted, because that version has an edit that was never released: "
+            f"use `orchestr8 rollback app/{entry.key.name} -n {entry.key.namespace}`"
+        )
     return entry, json
+
+
+def _holds_unreleased_edit(json: bytes) -> bool:
+    """The revert would release it in the name of the user who reverts."""
+    document = msgspec.json.decode(json)
+    release = convert_or_default(document.get("status"), ApplicationStatus).current_release
+    return bool(release and release.generation == document["metadata"].get("generation") and release.phase != SUCCEEDED)
 
 
 def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> HistoryEntry:

@@ -161,7 +161,8 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
 
     - ``options``: an encrypted FollowRequest.
     - ``has_new_options``: no release with these options has succeeded yet, so the Deployment does not have them.
-      ``has_new_build`` means that they change how a commit is built.
+      ``has_new_build`` means that they change how a commit is built. Until then, ``released_options`` has those of
+      the last success, on which other users build.
     - ``generation``: counts the requests to release the newest commit again. ``options_generation`` set the options.
     - ``paused_generation``: set by a rewind. No commit is released until the user asks for one.
     - ``releases``: newest first. ``released`` is the last one that succeeded with the branch's newest commit.
@@ -171,6 +172,7 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
     options: str
     has_new_options: bool = True
     has_new_build: bool = False
+    released_options: str = ""
     generation: int = 0
     options_generation: int = 0
     paused_generation: int | None = None

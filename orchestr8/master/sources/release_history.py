@@ -46,7 +46,7 @@ def _with_success(
     view: View, source: Source, followed: FollowedApplication, release: CommitRelease
 ) -> FollowedApplication:
     if release.generation >= followed.options_generation:
-        followed = replace(followed, has_new_options=False, has_new_build=False)
+        followed = replace(followed, has_new_options=False, has_new_build=False, released_options="")
     if release.kept and (followed.released is None or release.kept != followed.released.commit):
         return followed
     images = tuple(sorted(project_images(view, source.namespace, source.name)))

@@ -183,6 +183,25 @@ async def apply_app(owner: Owner, app: str, change: str) -> None:
             owner.report("untrue success: apply", f"{image} was never released")
 
 
+@action(APPS, ("refused", "failed"))
+async def foreign_edit(owner: Owner, app: str, outcome: str) -> None:
+    """An editor's edit does not take effect. It must stay so when the owner edits next, and whatever follows."""
+    await owner.attempt("create rolebinding editor --clusterrole edit --user editor")
+    obstacle = {"rehearse": True} if outcome == "refused" else {"envFrom": ["missing"]}
+    patch = f"patch app {app} --type merge -p"
+    result = await owner.attempt(f"{patch} '{json.dumps({'spec': {'env': {'FOREIGN': '1'}, **obstacle}})}' --as editor")
+    if outcome == "refused" and not result.exit_code:
+        owner.report("an editor may turn on rehearsals")
+    await trio.sleep(5)
+    await owner.attempt(f"{patch} '{json.dumps({'spec': {'env': {'EDITED_AT': f'{trio.current_time():.0f}'}}})}'")
+    await trio.sleep(1)
+    await owner.wait_for_operations()
+    releases = operations_in(owner.cluster.view, NAMESPACE)
+    failures = [each.status.message for each in releases if each.status.requester.user != "editor"]
+    if "FOREIGN" in repr(owner.deployment(app)) or any("secret missing" in each for each in failures):
+        owner.report("an edit was released in another user's name")
+
+
 @action(("deploy", "expose"), changes=("shop",))
 async def add_host(owner: Owner, command: str) -> None:
     """Give the shop another host name. Its client notices if the first one is lost."""

@@ -149,7 +149,7 @@ async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autoju
         assert [each.name for each in container().volume_mounts] == ["data"] and len(cluster.pods("mail")) == 2
         assert (names(cluster, "Deployment"), names(cluster, "CronJob")) == (["mail", "shop"], [])
         good = shop(cluster)
-        assert good.generation == 2
+        assert (good.generation, good.spec.memory) == (3, "77Mi")  # the spec has followed `set resources` once
 
         crashing = cluster.push("registry.test/shop:v2", "exit 1")
         await cluster.run(patch(source={"image": crashing}, workers=None))
@@ -218,8 +218,10 @@ async def test_the_leader_acts_only_with_the_permissions_of_a_known_writer(tmp_p
             assert result.exit_code and '"deployments"' in result.output
         await cluster.run("create rolebinding deploy --role deploy --user ann")
         await cluster.run("create rolebinding view --clusterrole view --user ann")
-        await cluster.run(f"{patch(cronJobs=[{'name': 'job', 'schedule': '@daily'}])} --as ann")
-        assert '"ann" cannot create resource "cronjobs"' in (await released(cluster, "Failed")).message
+        refusal = await cluster.fail(f"{patch(cronJobs=[{'name': 'job', 'schedule': '@daily'}])} --as ann", 5)
+        assert '"ann" cannot create resource "cronjobs"' in refusal
+        await cluster.run(f"{patch(port=80)} --as ann")
+        assert '"ann" cannot create resource "services"' in (await released(cluster, "Failed")).message
 
         with pytest.MonkeyPatch.context() as earlier_master:
             earlier_master.setattr(builtin, "admit_application", lambda request, obj: obj)

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request
 from orchestr8.master.policy.host_names.approvals import is_approved
@@ -83,20 +84,22 @@ async def test_earlier_approvals_return_and_none_is_added(tmp_path, autojump_clo
 
 
 async def test_revert_of_an_application_lends_no_permissions(tmp_path, autojump_clock):
-    async def revert_last_edit():
-        query = "resource=applications.ops.orchestr8.io&namespace=default&name=shop"
+    async def revert_last_edit(choice=""):
+        query = f"resource=applications.ops.orchestr8.io&namespace=default&name=shop{choice}"
         path = "/orchestr8/v1/history/revert"
         plan = json.loads(await cluster.run(f"get --raw '{path}?{query}'"))["plan"]
         request = Request("POST", path, Query.parse(f"{query}&plan={plan}"), certificate=ADMIN)
         return json.loads((await ApiHandler(cluster.world.api()[0]).handle(request)).body)["steps"][0]
 
     async def edit(**spec):
-        await cluster.run(f"patch app shop --as ed --type merge -p '{json.dumps({'spec': spec})}'")
+        edited = await cluster.run(f"patch app shop --as bo --type merge -p '{json.dumps({'spec': spec})}' -o json")
         await cluster.wait_for(
             "it is accepted", lambda: not find_application(cluster.view, "default", "shop").has_new_spec
         )
+        return json.loads(edited)["metadata"]["resourceVersion"]
 
     async with beside_a_bank(tmp_path) as cluster:
+        await cluster.run("create clusterrolebinding bo --clusterrole cluster-admin --user bo")
         await cluster.run(deploy(cluster, "one", "--port 80 --every 1h"))
         await edit(replicas=2)
         await settled_spec(cluster)
@@ -105,6 +108,9 @@ async def test_revert_of_an_application_lends_no_permissions(tmp_path, autojump_
         assert (await settled_spec(cluster)).replicas is None
         assert find_application(cluster.view, "default", "shop").status.updater == updater
 
-        await edit(hosts=["bank.test"])
+        revision = await edit(hosts=["bank.test"])
+        await cluster.wait_for("it fails", lambda: not unfinished_requests(cluster.view))
         await edit(hosts=None)
-        assert "would serve bank.test with your permissions" in (await revert_last_edit())["problem"]
+        assert "an edit that was never released" in (await cluster.attempt("revert app/shop --yes")).output
+        assert (await settled_spec(cluster)).hosts == ()
+        assert "would serve bank.test with your permissions" in (await revert_last_edit(f"&to={revision}"))["problem"]

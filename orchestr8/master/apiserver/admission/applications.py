@@ -10,20 +10,27 @@ import msgspec
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import FINALIZER, Application, ApplicationSpec
+from orchestr8.api.apply.last_applied import last_applied
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.operation import CANCELLED, FAILED, SUCCEEDED
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.edited_fields import WHOLE_SPEC, FieldPath, changed_fields, stated_fields, touches
 from orchestr8.applications.objects import APPLICATION_LABEL, normalize_host
 from orchestr8.applications.spec_edits import edit_problems
 from orchestr8.applications.variables import OWN_SECRET
 from orchestr8.errors import Cause, Conflict, Forbidden
-from orchestr8.master.access.application_writers import with_writer
-from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.application_writers import sealed_writer, with_writer
 from orchestr8.master.access.operation_requests import ACTING_REVERT
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.admission.application_permissions import (
+    check_may_deploy,
+    check_may_release,
+    check_may_run_updates,
+)
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest
 from orchestr8.master.apiserver.admission.host_names import find_host_owner
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
@@ -31,16 +38,7 @@ from orchestr8.master.apiserver.request_warnings import add_warnings
 from orchestr8.master.state.application_members import ApplicationMembers, ref_of
 from orchestr8.store.view import View
 
-_UPDATES_WILL_FAIL = (
-    "automatic updates now use your permissions, which allow no rehearsal: ask an administrator to deploy with "
-    "--every again"
-)
-
-
-def _check_may_deploy(identity: Identity, view: View, namespace: str, name: str) -> None:
-    update = Attributes("update", "apps", "deployments", namespace=namespace, name=name)
-    if not authorization.is_allowed(identity, update, view):
-        authorization.check(identity, Attributes("create", "apps", "deployments", namespace=namespace), view)
+_EARLIER_FIELDS_MAX = 10_000  # a series of failed edits must not grow the status without limit
 
 
 def admit_application(request: AdmissionRequest, obj: Any) -> Any:
@@ -52,7 +50,7 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
         return obj
     if obj.metadata.deletion_timestamp:
         raise Conflict(f"application {name} is being deleted: try again when it is gone")
-    _check_may_deploy(context.identity, view, namespace, name)
+    check_may_deploy(view, context.identity, namespace, name)
     try:
         spec = msgspec.convert(obj.spec, ApplicationSpec)
     except msgspec.ValidationError as error:
@@ -63,14 +61,44 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
         old = Application.of(request.old).spec if request.old is not None else spec if spec.source.upload else None
     raise_invalid(request.target, name, tuple(edit_problems(request.target.namespace, name, spec, old)))
     before, after = ({*map(normalize_host, (*each.hosts, *each.redirects))} for each in (old or spec, spec))
-    add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
+    stored = Application.of(request.old) if request.old is not None else None
+    fields = _own_fields(request, stored, spec) if stored else {WHOLE_SPEC}
+    is_held = stored and (stored.status.held_for or stored.has_new_spec)
+    dropped = [each for each in ("source", "previews", "rehearse") if is_held and not touches(fields, each)]
     if is_revert := ACTING_REVERT in context.identity.extra:
         _check_revert(request, spec, old or ApplicationSpec())
-    may_clone = authorization.is_allowed(context.identity, Attributes("create", resource="namespaces"), view)
-    if spec.updates.every_seconds and not may_clone and not is_revert:
-        add_warnings([_UPDATES_WILL_FAIL])
+    elif spec.updates.every_seconds:
+        check_may_run_updates(view, context.identity, namespace)
+    check_may_release(view, context.identity, namespace, stored.spec if stored else ApplicationSpec(), spec, dropped)
+    add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
     owner = new_owner(context.identity, view, context.now)
-    return with_writer(view, Application.of(obj), owner, is_revert=is_revert).obj
+    return with_writer(view, Application.of(obj), owner, fields, is_revert=is_revert).obj
+
+
+def _own_fields(request: AdmissionRequest, stored: Application, spec: ApplicationSpec) -> set[FieldPath]:
+    """Return the fields that the user has changed or applied, also in earlier edits that the spec still holds."""
+    fields = changed_fields(stored.spec, spec) | stated_fields(_applied_spec(request))
+    earlier, release = sealed_writer(request.view, stored), stored.status.current_release
+    if earlier and earlier.owner.is_same_user(request.context.identity.user, request.view):
+        return fields | set((earlier.own_fields(stored) or ())[:_EARLIER_FIELDS_MAX])
+    if earlier and stored.has_new_spec:
+        raise Conflict(
+            f"application {request.name} was not changed, because an edit by {earlier.owner.user} is waiting for its "
+            f"release. Try again afterwards: see `orchestr8 describe app {request.name} -n {request.target.namespace}`"
+        )
+    if release and release.phase in (FAILED, CANCELLED) and stored.status.held_for:
+        author = f" by {earlier.owner.user}" if earlier else ""
+        add_warnings([f"the failed edit{author} is discarded, except for the fields that you change or apply now"])
+    elif stored.status.version and not stored.status.workloads and not (release and release.phase != SUCCEEDED):
+        return {WHOLE_SPEC}  # it describes the workloads that ran until they were deleted
+    return fields
+
+
+def _applied_spec(request: AdmissionRequest) -> object:
+    """A client-side apply sends only its differences, but also the whole manifest in an annotation."""
+    old, new = (last_applied({"metadata": {"annotations": e.metadata.annotations}}) for e in (request.old, request.new))
+    is_applied = new != old and ACTING_REVERT not in request.context.identity.extra
+    return request.context.applied_spec or (new.get("spec") if is_applied else None)
 
 
 def _check_revert(request: AdmissionRequest, spec: ApplicationSpec, old: ApplicationSpec) -> None:

@@ -22,6 +22,7 @@ class AdmissionContext(msgspec.Struct, frozen=True):
     """Context of a request: the time, the user, and the names and addresses that belong to the masters.
 
     ``is_import`` means that the client says that the object comes from an export (see imports.py).
+    ``applied_spec`` is the spec in the manifest of a server-side apply.
     """
 
     now: dt.datetime
@@ -31,6 +32,7 @@ class AdmissionContext(msgspec.Struct, frozen=True):
     master_addresses_fn: Callable[[], frozenset[str]]
     eviction_seconds: int
     is_import: bool = False
+    applied_spec: Any = None
 
     def current_ranges(self, view: View) -> ServiceRanges:
         """Return the address ranges, including the IPv6 range from the current cluster settings."""

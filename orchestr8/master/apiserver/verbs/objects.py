@@ -200,7 +200,7 @@ class ObjectHandler:
             request, lambda old: managed_fields.apply_config(target, old, config, writer, force)
         )
         try:
-            return await self._change(target, request, options, warnings, propose)
+            return await self._change(target, request, options, warnings, propose, config.get("spec"))
         except NotFound:
             if target.subresource:
                 raise
@@ -216,7 +216,7 @@ class ObjectHandler:
         try:
             return await self._create(target, request, options, warnings, with_metadata(new, name=target.name))
         except AlreadyExists:  # another client created it in the meantime
-            return await self._change(target, request, options, warnings, propose)
+            return await self._change(target, request, options, warnings, propose, config.get("spec"))
 
     async def delete(self, target: ResourceTarget, request: Request) -> Response:
         options, dry_run = await delete_options(request)
@@ -304,9 +304,12 @@ class ObjectHandler:
         options: WriteOptions,
         warnings: set[str] | list[str],
         propose: Callable[[Object], Awaitable[Object]],
+        applied_spec: Any = None,
     ) -> Response:
         is_import = request.query.flag("import")
-        chain = self._admission(target, request.identity, options.dry_run, options.sent, is_import=is_import)
+        chain = self._admission(
+            target, request.identity, options.dry_run, options.sent, is_import=is_import, applied_spec=applied_spec
+        )
         writer = request_field_manager(target, request, chain.context.now)
         admission_warnings: set[str] = set()
         deleted: list[Object] = []  # the object's final state, if this write deletes it
@@ -349,6 +352,7 @@ class ObjectHandler:
         options: dict[str, Any],
         *,
         is_import: bool = False,
+        applied_spec: Any = None,
     ) -> AdmissionChain:
         """Return the admission chain for one request."""
         deps = self._deps
@@ -360,6 +364,7 @@ class ObjectHandler:
             deps.masters.host_names,
             deps.eviction_seconds,
             is_import,
+            applied_spec,
         )
         return AdmissionChain(target, context, AdmissionHooks(deps, target, identity, dry_run, options))
 

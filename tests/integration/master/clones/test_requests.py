@@ -11,9 +11,9 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.errors import Forbidden
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.copy_permissions import check_may_clone
 from orchestr8.master.clones import record, route
 from orchestr8.master.clones.removal import removal_jobs
-from orchestr8.master.clones.request import check_may_clone
 from orchestr8.master.state.batches import transaction
 from tests.support.apiserver.local_api import Api
 
