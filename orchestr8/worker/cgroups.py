@@ -54,12 +54,19 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
 
     def memory_used(self) -> int | None:
         """Return the working set (usage minus inactive file pages) in bytes, or None if it is unavailable."""
+        return usage[0] if (usage := self.memory_usage()) else None
+
+    def memory_usage(self) -> tuple[int, int] | None:
+        """Return the working set, and the part of it that is not file cache."""
         used = _read_number(self.memory, "memory.usage_in_bytes") or _read_number(self.memory, "memory.current")
         if used is None:
             return None
         stat = _read_text(self.memory, "memory.stat")
-        inactive = find_counter(stat, "total_inactive_file") or find_counter(stat, "inactive_file") or 0
-        return max(used - inactive, 0)
+        inactive, active, caches = (
+            find_counter(stat, f"total_{key}") or find_counter(stat, key) or 0
+            for key in ("inactive_file", "active_file", "slab_reclaimable")
+        )
+        return max(used - inactive, 0), max(used - inactive - active - caches, 0)
 
     def memory_limit(self) -> int | None:
         """Return the memory limit in bytes, or None if there is none."""

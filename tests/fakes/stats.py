@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
-from orchestr8.worker.runtime.base import ContainerStats, ContainerStorage, RuntimeContainer
+from orchestr8.worker.runtime.base import ContainerStats, ContainerStorage, OomRank, RuntimeContainer
 
 MIB = 1024 * 1024
 _CPU_SHARE = 0.01  # of one core
@@ -36,11 +36,15 @@ class FakeStats:
                 pod_uid=uid,
                 name=state.name,
                 cpu_nanoseconds=int(seconds * _CPU_SHARE * 1e9),
-                memory_bytes=self.memory.get(state.name, self.memory.get(uid, 5 * MIB)),
+                memory_bytes=(memory := self.memory.get(state.name, self.memory.get(uid, 5 * MIB))),
+                unreclaimable_bytes=memory,
                 processes=self.processes.get(state.name, self.processes.get(uid, 2)),
             )
             for uid, state, seconds in self._running()
         ]
+
+    async def rank_for_oom(self, ranks: Mapping[str, OomRank]) -> None:
+        await self._verb("use")
 
     async def storage(self, container_id: str) -> ContainerStorage:
         await self._verb("storage")

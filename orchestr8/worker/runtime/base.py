@@ -21,14 +21,26 @@ from orchestr8.worker.runtime.isolation import ContainerSecurity, ResourceLimits
 
 
 class ContainerStats(msgspec.Struct, frozen=True, kw_only=True):
-    """A container's cumulative CPU time, memory working set, and number of processes and threads."""
+    """A container's cumulative CPU time, memory working set, and number of processes and threads.
+
+    ``unreclaimable_bytes`` is the working set without the file cache.
+    """
 
     id: str
     pod_uid: str
     name: str
     cpu_nanoseconds: int
     memory_bytes: int
+    unreclaimable_bytes: int
     processes: int
+
+
+class OomRank(msgspec.Struct, frozen=True, kw_only=True):
+    """How much of a container's memory counts against it when all pods together reach ``limit_bytes``."""
+
+    suspect_bytes: int
+    limit_bytes: int
+    score_max: int
 
 
 class ContainerStorage(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +53,10 @@ class ContainerStorage(msgspec.Struct, frozen=True, kw_only=True):
 class StatsReader(Protocol):
     async def containers(self) -> list[ContainerStats]:
         """Return the resource usage of all our running containers."""
+        ...
+
+    async def rank_for_oom(self, ranks: Mapping[str, OomRank]) -> None:
+        """Set the OOM scores of these containers, by ID, which ``containers`` has just returned."""
         ...
 
     async def storage(self, container_id: str) -> ContainerStorage:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import glob
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -17,9 +17,11 @@ from orchestr8.worker.runtime.base import (
     ContainerPhase,
     ContainerStats,
     ContainerStorage,
+    OomRank,
     RuntimeContainer,
 )
 from orchestr8.worker.runtime.client import PodmanClient
+from orchestr8.worker.runtime.oom_scores import apply_rank
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 
 
@@ -46,6 +48,10 @@ class PodmanStats:
         ]
         return await trio.to_thread.run_sync(self._read, running)
 
+    async def rank_for_oom(self, ranks: Mapping[str, OomRank]) -> None:
+        groups = [(self._groups[each][1], rank) for each, rank in ranks.items() if each in self._groups]
+        await trio.to_thread.run_sync(_apply_ranks, groups)
+
     async def storage(self, container_id: str) -> ContainerStorage:
         if container_id not in self._paths:
             try:
@@ -70,7 +76,7 @@ class PodmanStats:
                 if group is None:
                     continue
                 self._groups[state.id] = (state.pid, group)
-            cpu, memory = group.cpu_nanoseconds(), group.memory_used()
+            cpu, memory = group.cpu_nanoseconds(), group.memory_usage()
             if cpu is None or memory is None:
                 continue  # the container has just exited
             usage.append(
@@ -79,11 +85,17 @@ class PodmanStats:
                     pod_uid=pod_uid,
                     name=state.name,
                     cpu_nanoseconds=cpu,
-                    memory_bytes=memory,
+                    memory_bytes=memory[0],
+                    unreclaimable_bytes=memory[1],
                     processes=group.processes() or 0,
                 )
             )
         return usage
+
+
+def _apply_ranks(groups: Iterable[tuple[ControlGroup, OomRank]]) -> None:
+    for group, rank in groups:
+        apply_rank(group, rank)
 
 
 def _storage(paths: _ContainerPaths) -> ContainerStorage:

@@ -9,6 +9,7 @@ Source: Kubernetes, "Node-pressure Eviction".
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 
 import trio
@@ -22,6 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.eviction import ranking
+from orchestr8.worker.agent.eviction.leaks import LeakDetector
 from orchestr8.worker.agent.eviction.local_storage import container_bytes
 from orchestr8.worker.agent.eviction.ranking import Candidate
 from orchestr8.worker.agent.eviction.thresholds import (
@@ -37,6 +39,7 @@ from orchestr8.worker.agent.eviction.thresholds import (
     advance,
     allocatable_level,
     find_low_disk,
+    hard_amount,
     signal_levels,
     thresholds,
 )
@@ -77,6 +80,8 @@ class EvictionManager:
         self._configured: NodeSettings | None = None  # the settings that the next two values were derived from
         self._thresholds: tuple[Threshold, ...] = ()
         self._allocatable_bytes = 0
+        self._leaks = LeakDetector(context)
+        self._measured: HostMeasurement | None = None
         self.image_dir = ""
         self.low_disk: Shortage | None = None
         self.smallest_disk_bytes = context.facts.storage_bytes
@@ -103,6 +108,7 @@ class EvictionManager:
 
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
         """Periodically measure the host and reclaim resources. ``tasks`` maps pod UIDs to their tasks."""
+        await self._leaks.load()
         while True:
             await self._locate_image_directory()
             await self.measure()
@@ -115,6 +121,7 @@ class EvictionManager:
                         break
                 except (RuntimeUnavailable, RuntimeFailed) as error:
                     get_logger().warning("failed to reclaim resources", why=error.message)
+            await self._follow_memory(tasks)
             await trio.sleep_until(next_tick(CHECK_SECONDS))
 
     async def measure(self) -> None:
@@ -129,6 +136,7 @@ class EvictionManager:
         except OSError as error:
             get_logger().error("failed to measure the host", why=str(error))
             return
+        self._measured = measured
         period = settings.eviction_pressure_transition_period
         levels = signal_levels(measured) | await self._allocatable_memory_level(measured)
         before = self.conditions
@@ -146,6 +154,13 @@ class EvictionManager:
             get_logger().warning("node pressure conditions changed", before=sorted(before), now=sorted(self.conditions))
         if self.conditions != before or was_low != (self.low_disk is not None):
             self._on_change()
+
+    async def _follow_memory(self, tasks: Mapping[str, PodTask]) -> None:
+        if (measured := self._measured) is not None:
+            margin = hard_amount(self._settings(), "memory.available", measured.memory_bytes)
+            limit = min(self._allocatable_bytes + margin, measured.memory_bytes)
+            with contextlib.suppress(RuntimeUnavailable, RuntimeFailed):  # the node's conditions report these
+                await self._leaks.update(tasks, measured.memory_used_bytes, limit)
 
     async def _allocatable_memory_level(self, measured: HostMeasurement) -> dict[str, SignalLevel]:
         """Return how much allocatable memory is still available to pods.
@@ -175,6 +190,9 @@ class EvictionManager:
         if is_disk and await self._collect(short):
             return True
         candidates = ranking.worth_evicting(short, await self._candidates(short, tasks))
+        await self.measure()  # if the kernel has killed the culprit meanwhile, only its neighbours are left
+        if all(each.threshold != threshold for each in self._pressure.shortages):
+            return False
         if is_disk and (redundant := await self._trash.find_redundant(self.directory_of(short))):
             culprits = [each for each in candidates if ranking.fills_disk(short, each)]
             if await self._evict_first(short, culprits, tasks) or await self._trash.evict(redundant):
@@ -234,7 +252,9 @@ class EvictionManager:
     async def _candidates(self, short: Shortage, tasks: Mapping[str, PodTask]) -> list[Candidate]:
         """Return every running pod with its usage of the resource that is low."""
         used: dict[str, dict[str, int]] = {}
-        for each in await self._context.runtime.stats.containers():
+        containers = await self._context.runtime.stats.containers()
+        self._leaks.record(containers)
+        for each in containers:
             count = each.memory_bytes if short.threshold.condition == MEMORY else each.processes
             used.setdefault(each.pod_uid, {})[each.name] = count
         candidates = []
@@ -246,7 +266,8 @@ class EvictionManager:
                 amounts = {}
                 with task.error_boundary("a measurement of ephemeral storage"):
                     amounts = await self._storage_used(uid, task)
-            candidates.append(Candidate(pod=task.pod, used=amounts))
+            suspect = self._leaks.suspect_bytes(task) if short.threshold.condition == MEMORY else 0
+            candidates.append(Candidate(pod=task.pod, used=amounts, suspect_bytes=suspect))
         return candidates
 
     async def _storage_used(self, uid: str, task: PodTask) -> dict[str, int]:

@@ -3,6 +3,8 @@
 Pods whose usage exceeds their requests are evicted first, ordered by priority and then by the size of the excess. A
 Guaranteed pod, or a Burstable pod within its requests, is therefore evicted only when no other is left. Critical pods
 come last. Source: Kubernetes, "Node-pressure Eviction" (pod selection).
+
+Unlike there, growth of memory (growth.py) counts before size, because the largest pod is rarely the one that leaks.
 """
 
 from __future__ import annotations
@@ -16,11 +18,13 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT
+from orchestr8.worker.agent.eviction.growth import is_database
 from orchestr8.worker.agent.eviction.thresholds import DISK, MEMORY, PIDS, Shortage
 from orchestr8.worker.agent.pods.container_spec import is_proxy
 
 _REQUESTED = {MEMORY: "memory", DISK: "ephemeral-storage"}
 _MEANINGFUL_BYTES_MAX = 256 << 20
+_NOISE_BYTES = 8 << 20  # less growth than this says nothing
 _ENTRY_BYTES = 12  # the least that a file takes in its directory, which bounds the inodes that a pod can hold
 
 
@@ -29,6 +33,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
 
     pod: Pod
     used: Mapping[str, int] = {}
+    suspect_bytes: int = 0  # under memory pressure, how much may have leaked
 
     @property
     def uid(self) -> str:
@@ -46,11 +51,13 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
 def ranked(condition: str, candidates: Iterable[Candidate]) -> list[Candidate]:
     """Return the candidates in eviction order."""
 
-    def order(candidate: Candidate) -> tuple[bool, bool, int, int, str]:
+    def order(candidate: Candidate) -> tuple[bool, bool, int, int, bool, int, str]:
         excess = candidate.total - requested(candidate.pod, condition)
         priority = candidate.pod.spec.priority or 0
         within = condition != PIDS and excess <= 0
-        return (candidate.critical, within, priority, -excess, candidate.uid)
+        growth = candidate.suspect_bytes if candidate.suspect_bytes >= _NOISE_BYTES else 0
+        is_spared = condition == MEMORY and is_database(candidate.pod)
+        return (candidate.critical, within, priority, -growth, is_spared, -excess, candidate.uid)
 
     return sorted(candidates, key=order)
 

@@ -183,6 +183,12 @@ class Pressure(msgspec.Struct, frozen=True, kw_only=True):
 NO_PRESSURE = Pressure()
 
 
+def _has_spare_memory(thresholds: tuple[Threshold, ...], levels: Mapping[str, SignalLevel]) -> bool:
+    """Return whether twice each threshold is available, as after the end of a leak."""
+    memory = [(each, levels.get(each.signal)) for each in thresholds if each.condition == MEMORY]
+    return all(level is not None and level.available >= 2 * each.wanted(level.total) for each, level in memory)
+
+
 def advance(
     before: Pressure,
     thresholds: tuple[Threshold, ...],
@@ -197,7 +203,8 @@ def advance(
     """
 
     def is_in_transition(condition: str, since: float) -> bool:
-        default = TRANSITION_SECONDS[condition]
+        # While the condition lasts, the node starts neither the evicted pod's successor nor any neighbour's release.
+        default = 0 if condition == MEMORY and _has_spare_memory(thresholds, levels) else TRANSITION_SECONDS[condition]
         return now - since < (default if transition_seconds is None else transition_seconds)
 
     met = {

@@ -362,3 +362,31 @@ def test_proxy_is_never_evicted(signal: str) -> None:
     short = Shortage(threshold=threshold, level=SignalLevel(GIB, 0), missing=GIB // 10)
     (found,) = worth_evicting(short, [Candidate(pod=each, used={"": GIB}) for each in pods])
     assert found.pod == lookalike
+
+
+@pytest.mark.parametrize("step_seconds", [1, 300])
+async def test_a_leak_goes_before_larger_pods_and_its_successor_is_admitted(autojump_clock, step_seconds):
+    async with world() as w:
+        database = with_metadata(pod("db"), labels={"orchestr8.io/database": "db"})
+        for each in (database, pod("neighbour"), pod("leak")):
+            w.cluster.put(each)
+        await running(w, "db", "neighbour", "leak")
+        memory = w.runtime.stats.memory = {"uid-db": 1000 * MIB, "uid-neighbour": 2000 * MIB, "uid-leak": 50 * MIB}
+        w.host.memory_used_bytes += sum(memory.values())
+        await trio.sleep(60)
+        for _ in range(10):
+            memory["uid-leak"] += 30 * MIB
+            memory["uid-db"] += 60 * MIB
+            w.host.memory_used_bytes += 90 * MIB
+            await trio.sleep(step_seconds)
+        if step_seconds > 1:  # a slow leak outlasts the worker's process
+            await w.kill_agent()
+            await w.start_agent()
+        await trio.sleep(30)
+        w.host.memory_used_bytes = 8 * GIB - 50 * MIB
+        await w.cluster.until(lambda: any(w.cluster.phase(uid) == "Failed" for uid in memory))
+        w.host.memory_used_bytes -= memory["uid-leak"]
+        await trio.sleep(3 * CHECK_SECONDS)
+        w.cluster.put(pod("successor"))
+        await running(w, "successor", "db", "neighbour")
+        assert reason(w, "uid-leak") == ("Failed", "Evicted")
