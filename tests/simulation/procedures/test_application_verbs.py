@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import trio
 import yaml
 
 from tests.simulation.procedures.harness import simulated_cluster
@@ -26,6 +27,16 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
         assert "Source: image registry.test/shop:one" in described and "deployment/worker serve" in described
         usage = await cluster.run("top app/shop --since 1h --no-headers")
         assert {line.partition("-")[0] for line in usage.splitlines()} == {"shop"}
+        await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 --memory 1Gi")
+        await cluster.run("create deployment stranger --image registry.test/web:1")
+        await trio.sleep(30)
+        assert [line.split() for line in (await cluster.run("top apps -A --sort-by memory")).splitlines()[1:]] == [
+            ["default", "app/shop", "3", "30m", "15Mi", "-", "-"],
+            ["default", "app/blog", "1", "10m", "5120Ki", "-", "1Gi"],
+        ]
+        assert (await cluster.run("top apps --no-headers")).split()[0] == "app/blog"
+        assert "no applications" in await cluster.fail("top apps -n kube-public", 3)
+        await cluster.run("delete app/blog deploy/stranger")
         assert "pod/worker-" in await cluster.run("timeline app/shop")
         assert "app/NAME" in await cluster.fail("logs app/")
         for line in ("get app", "describe app", "delete app", "top app"):

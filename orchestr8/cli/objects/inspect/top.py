@@ -41,6 +41,7 @@ def _complete_name(context: click.Context, parameter: click.Parameter, incomplet
     epilog="""\b
 Examples:
   orchestr8 top nodes
+  orchestr8 top apps -A --sort-by memory
   orchestr8 top app/shop
   orchestr8 top pods -A --sort-by memory
   orchestr8 top pods -l app=web --containers
@@ -50,7 +51,7 @@ Examples:
   orchestr8 top site shop.example.com --since 6h  # Graph them, with deploys
 """
 )
-@click.argument("what", type=_Subject(_SUBJECTS), metavar="nodes | pods | sites | app/NAME")
+@click.argument("what", type=_Subject(_SUBJECTS), metavar="nodes | apps | pods | sites | app/NAME")
 @click.argument("name", required=False, shell_complete=_complete_name)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces.")
 @click.option("-l", "--selector", metavar="LABELS", help="Select by label: app=web.")
@@ -78,7 +79,12 @@ def top(
     since: str | None,
     no_headers: bool,
 ) -> None:
-    """Show the CPU and memory usage of nodes or pods, or the traffic of sites."""
+    """Show the CPU and memory usage of nodes, applications or pods, or the traffic of sites."""
+    if what in _APPLICATION and not name:
+        if selector or containers or history or since:
+            raise click.UsageError("--selector, --containers, --history and --since need pods or app/NAME")
+        _print_applications(cluster, sort_by, everywhere=all_namespaces, header=not no_headers)
+        return
     if what.startswith("app"):
         apps = cluster.items([what, name] if name else [what])
         if len(apps) != 1 or not apps[0].name or selector or all_namespaces:
@@ -116,6 +122,41 @@ def _application_selector(cluster: Cluster, item: ResourceRef) -> str:
     return app.project_selector or selector_of(cluster.get(app.main_workload(cluster)))
 
 
+def _print_applications(cluster: Cluster, sort_by: str, *, everywhere: bool, header: bool) -> None:
+    # imported late: they load the API's models
+    from orchestr8.cli.objects.inspect.application_pods import consumer_by_pod
+    from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication
+
+    namespace = None if everywhere else cluster.namespace
+    apps = [LiveApplication.parse(each) for each in cluster.list(APPLICATIONS, namespace)]
+    consumers = consumer_by_pod(cluster, namespace, apps)
+    limits = {(app.namespace, f"app/{app.name}"): (app.spec.cpu, app.spec.memory) for app in apps}
+    usages: dict[tuple[str, str], list[ResourceUsage]] = {each: [] for each in limits}
+    for pod in _pod_metrics(cluster, {}, everywhere=everywhere):
+        meta = pod["metadata"]
+        if consumer := consumers.get((meta["namespace"], meta["name"])):
+            usage = _total(parse_usage(each["usage"]) for each in pod["containers"])
+            usages.setdefault((meta["namespace"], consumer), []).append(usage)
+    if not usages:
+        raise NotFound(f"no applications found in {namespace or 'any namespace'}")
+    rows = []
+    for key, pods in usages.items():
+        total, limit = _total(pods), (each or "-" for each in limits.get(key, ("", "")))
+        amounts = [str(len(pods)), format_cpu(total.cpu_millis), format_memory(total.memory_bytes)]
+        rows.append((total, [*(key if everywhere else key[1:]), *amounts, *limit]))
+    columns = [*(["Namespace"] if everywhere else []), "Name", "Pods", "CPU", "Memory", "CPU Limit", "Memory Limit"]
+    printing.TextTable(columns, header=header).show(_sorted(rows, sort_by))
+
+
+def _pod_metrics(cluster: Cluster, query: dict[str, Any], *, everywhere: bool) -> list[dict[str, Any]]:
+    path = f"{METRICS}/pods" if everywhere else f"{METRICS}/namespaces/{cluster.namespace}/pods"
+    return list(cluster.api.get(with_query(path, query)).get("items") or ())
+
+
+def _total(parts: Iterable[ResourceUsage]) -> ResourceUsage:
+    return ResourceUsage(*map(sum, zip((0, 0), *parts, strict=True)))
+
+
 def _print_nodes(cluster: Cluster, query: dict[str, Any], sort_by: str, *, header: bool) -> None:
     usages = node_usages(cluster, query)
     if not usages:
@@ -139,8 +180,7 @@ def _print_nodes(cluster: Cluster, query: dict[str, Any], sort_by: str, *, heade
 def _print_pods(
     cluster: Cluster, query: dict[str, Any], sort_by: str, *, everywhere: bool, containers: bool, header: bool
 ) -> None:
-    path = f"{METRICS}/pods" if everywhere else f"{METRICS}/namespaces/{cluster.namespace}/pods"
-    pods = cluster.api.get(with_query(path, query)).get("items") or ()
+    pods = _pod_metrics(cluster, query, everywhere=everywhere)
     if not pods:
         raise NotFound(f"no pod metrics found in {'any namespace' if everywhere else cluster.namespace}")
     rows: list[tuple[ResourceUsage, list[str]]] = []
@@ -153,9 +193,7 @@ def _print_pods(
                 for name, usage in parts
             ]
         else:
-            total = ResourceUsage(
-                sum(usage.cpu_millis for _, usage in parts), sum(usage.memory_bytes for _, usage in parts)
-            )
+            total = _total(usage for _, usage in parts)
             rows.append((total, [*head, format_cpu(total.cpu_millis), format_memory(total.memory_bytes)]))
     columns = [*(["Namespace"] if everywhere else []), "Pod", *(["Container"] if containers else []), "CPU", "Memory"]
     printing.TextTable(columns, header=header).show(_sorted(rows, sort_by))
