@@ -36,6 +36,7 @@ from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.machinery.selectors import FieldTerm, matches_fields
 from orchestr8.api.meta import DeleteOptions, Object
 from orchestr8.api.network import endpoints, ingress, ip_addresses, policy, service_validation
+from orchestr8.api.network.pod_addresses import POD_ADDRESSES, PodAddresses
 from orchestr8.api.network.policy import PeerSet
 from orchestr8.api.pods import pod_validation
 from orchestr8.api.storage import attachment, csi, volume_kinds
@@ -118,7 +119,7 @@ BODIES: dict[str, type[ApiStruct]] = {
 BODY_RULES = {each.cls: each.validate for each in _BODIES if each.validate is not None}
 
 # Objects that masters compute for nodes. They are neither stored nor served.
-NODE_OBJECTS: dict[str, type[ApiStruct]] = {"PeerSet": PeerSet}
+NODE_OBJECTS: dict[str, type[ApiStruct]] = {"PeerSet": PeerSet, POD_ADDRESSES: PodAddresses}
 
 
 def by_name(name: str) -> Kind:

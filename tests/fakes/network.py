@@ -134,6 +134,10 @@ class FakeNetwork:
         await trio.lowlevel.checkpoint()
         return 0
 
+    async def reset_connections(self, dead: Mapping[str, float | None], namespaces: Mapping[str, str]) -> bool:
+        await trio.lowlevel.checkpoint()
+        return False
+
     async def check_host(self, doors: tuple[RequiredPort, ...]) -> tuple[HostProblem, ...]:
         await trio.lowlevel.checkpoint()
         self.doors = doors

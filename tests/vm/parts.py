@@ -16,7 +16,7 @@ HOSTS = {"ufw": 2, "firewalld": 2}
 # These take hours and keep two cores busy, so they also run only on request. The name "replicated" selects them all.
 REPLICATED = {
     "replicated_operations": ("upgrade", "operations", "planned_work", "hosts"),
-    "replicated_faults": ("power_cuts", "partitions", "crashes", "delays", "ledger"),
+    "replicated_faults": ("power_cuts", "failover", "partitions", "crashes", "delays", "ledger"),
     "replicated_disks": ("disks", "rebuilds", "rewinds"),
     "replicated_load": ("load",),
 }

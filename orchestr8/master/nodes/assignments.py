@@ -2,7 +2,7 @@
 
 A node sees its own Pods and their Namespaces; the ConfigMaps, Secrets, claims and volumes that they reference; the
 volumes whose directories it must remove; the replicated volumes that it has a copy of; every Service, EndpointSlice and
-ClusterTrustBundle; the ClusterSettings; and every Node, reduced to the fields needed for routing.
+ClusterTrustBundle; the ClusterSettings; every Node, reduced to the fields needed for routing; and all pod addresses.
 
 ``NodeAssignments`` remembers which node-specific objects the worker was sent, so it can turn any set of possibly
 changed keys into messages. A key is sent once no matter how often it changed, so a slow worker skips versions but never

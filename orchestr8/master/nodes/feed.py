@@ -24,7 +24,7 @@ from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Expired
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, is_own_report, registry_secrets
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
-from orchestr8.master.nodes.public_objects import PublicBatch, PublicObjects, with_packs
+from orchestr8.master.nodes.public_objects import PublicBatch, PublicObjects, changed_pod_addresses, with_packs
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.methods import ReplyStream
 from orchestr8.rpc.methods.nodes import AssignmentsMessage
@@ -207,8 +207,8 @@ class Feeds:
 
     def _mark(self, change: Change) -> None:
         is_public, nodes = affected_nodes(change)
-        if is_public:
-            self._public.mark(change.key, change.revision)
+        for key in (*([change.key] if is_public else ()), *changed_pod_addresses(change)):
+            self._public.mark(key, change.revision)
             self._broadcast_due.set()
         if change.key.kind in ("PersistentVolume", "NetworkPolicy") or _changes_registry_secrets(change):
             self._mark_for_broadcast(change.key, self._all())

@@ -10,15 +10,20 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from orchestr8 import limits
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.pod_addresses import POD_ADDRESSES, PodAddresses, started_by_address
+from orchestr8.api.pods.pod import Pod
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.master.nodes.assignments import PUBLIC_KINDS, ObjectUpdate, change_messages, public_node
 from orchestr8.master.state.batches import batches
 from orchestr8.rpc.methods.nodes import AssignmentsMessage
 from orchestr8.rpc.packs import pack
 from orchestr8.store.command import Key
-from orchestr8.store.view import View
+from orchestr8.store.view import Change, View
 
-_ROUTING_KINDS = ("EndpointSlice", "Node")  # they change often, and a pod can start without their latest versions
+# They change often, and a pod can start without their latest versions.
+_ROUTING_KINDS = ("EndpointSlice", "Node", POD_ADDRESSES)
 _MESSAGE_COST = (256 * limits.KIB, 256)  # the bytes and the number of the packs in one message
 _BACKLOG_BYTES_MIN = 64 * limits.KIB
 
@@ -69,7 +74,10 @@ class PublicObjects:
     def full_state(self, view: View) -> list[bytes]:
         """Return the packs of all objects. Every change up to ``view`` must have been sealed."""
         if self._full_state is None:
-            keys = (stored.key for kind in PUBLIC_KINDS for stored in view.stored_list(kind))
+            keys = [stored.key for kind in PUBLIC_KINDS for stored in view.stored_list(kind)]
+            nodes = {key.name for key in keys if key.kind == "Node"}
+            nodes |= {pod.spec.node_name for pod in view.list(Pod) if pod.spec.node_name}
+            keys += [Key(POD_ADDRESSES, "", name) for name in sorted(nodes)]
             self._full_state = _pack_objects(view, keys)
             self._bytes_since_snapshot = 0
             self.backlog_bytes = max(_BACKLOG_BYTES_MIN, sum(map(len, self._full_state)))
@@ -89,9 +97,35 @@ def with_packs(packs: list[bytes], own: list[AssignmentsMessage], revision: int)
     return messages
 
 
+def changed_pod_addresses(change: Change) -> set[Key]:
+    """Return the keys of the nodes' lists of pod addresses that the change affects."""
+    sides = [side.obj for side in (change.before, change.after) if side is not None]
+    if change.key.kind == "Node" and len(sides) == 1:
+        return {Key(POD_ADDRESSES, "", change.key.name)}
+    pods = [each for each in sides if isinstance(each, Pod) and each.spec.node_name]
+    entries = [each for each in map(started_by_address, pods) if each]
+    if not entries or entries[:1] == entries[1:]:
+        return set()
+    return {Key(POD_ADDRESSES, "", each.spec.node_name or "") for each in pods}
+
+
+def _encode_pod_addresses(view: View, node: str) -> bytes | None:
+    started: dict[str, int] = {}
+    for pod in view.pods_on(node):
+        for address, seconds in started_by_address(pod).items():
+            started[address] = max(seconds, started.get(address, 0))  # the newer pod has taken over the address
+    if not started and view.stored("Node", "", node) is None:
+        return None
+    return codec.encode(PodAddresses(metadata=ObjectMeta(name=node), started=started))
+
+
 def _pack_objects(view: View, keys: Iterable[Key]) -> list[bytes]:
     updates: list[ObjectUpdate] = []
     for key in keys:
+        if key.kind == POD_ADDRESSES:
+            with ErrorBoundary("the assignments feed", key=key):
+                updates.append((key, _encode_pod_addresses(view, key.name)))
+            continue
         stored = view.stored(*key)
         if stored is None or key.kind != "Node":
             updates.append((key, stored.json if stored is not None else None))

@@ -217,6 +217,7 @@ class _Agent:
             self._networking.holds.changed,
             core.limit_due.set,
             self._networking.policies.changed,
+            self._networking.resets.changed,
             lambda: self._names.update(
                 dns_data(assignments(), node_name, network.node_ips(), network.service_cidr, addresses)
             ),
@@ -306,6 +307,7 @@ class _Agent:
         start("the Service rules", networking.services.run)
         start("the held requests", networking.holds.run)
         start("the network policy rules", networking.policies.run)
+        start("connection resets", networking.resets.run, pods.adopted)
         start("the node status", node.status.run)
         start("the image list", node.status.list_images_periodically)
         start("eviction", node.eviction.run, tasks)

@@ -21,6 +21,7 @@ from orchestr8.api.devices.claims import ResourceClaim
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.network.pod_addresses import POD_ADDRESSES, PodAddresses
 from orchestr8.api.network.policy import NetworkPolicy, PeerSet
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
@@ -59,6 +60,7 @@ KINDS = frozenset(
         "EndpointSlice",
         "NetworkPolicy",
         "PeerSet",
+        POD_ADDRESSES,
     }
 )
 
@@ -195,6 +197,9 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
 
     def peer_sets(self) -> list[PeerSet]:
         return [obj for obj in self.objects.values() if isinstance(obj, PeerSet)]
+
+    def pod_addresses(self) -> list[PodAddresses]:
+        return [obj for obj in self.objects.values() if isinstance(obj, PodAddresses)]
 
     def loaded_images(self) -> list[LoadedImage]:
         return [obj for obj in self.objects.values() if isinstance(obj, LoadedImage)]

@@ -26,6 +26,7 @@ from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.capacity import allocatable
+from orchestr8.worker.agent.node.dead_pods import DeadPodResets
 from orchestr8.worker.agent.node.disk_space import DiskReclaimer
 from orchestr8.worker.agent.node.host_checks import HostFitness
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
@@ -80,6 +81,11 @@ class AgentCore:
     def notify_pod(self, uid: str) -> None:
         if uid in self.tasks:
             self.tasks[uid].configuration_changed()
+
+    def network_namespaces(self) -> dict[str, str]:
+        """Return the namespace of each pod address."""
+        observed = (task.observed for task in self.tasks.values() if not task.pod.spec.host_network)
+        return {ip: each.sandbox.netns for each in observed if each.sandbox and each.sandbox.netns for ip in each.ips}
 
     def connection(self) -> RpcConnection | None:
         return self.link.connection
@@ -149,6 +155,9 @@ class NetworkComponents:
             on_loaded=self._on_rules_loaded,
             on_announcing=core.link.set_announcing,
             on_handover=core.status_due.set,
+        )
+        self.resets = DeadPodResets(
+            settings.node_name, pod_network, core.context.clock, assignments, core.network_namespaces
         )
         self.policies = NodeNetworkPolicies(
             pod_network, gate, assignments, addresses, network.node_ips, masters, core.context.outbox

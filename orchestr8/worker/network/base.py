@@ -289,6 +289,14 @@ class PodNetwork(Protocol):
         """Return the number of established TCP connections to the address and port that this node tracks."""
         ...
 
+    async def reset_connections(self, dead: Mapping[str, float | None], namespaces: Mapping[str, str]) -> bool:
+        """Fail the TCP connections of this host and its pods with ``dead`` addresses. Return whether any were open.
+
+        An address has None if its pod is gone. Otherwise it has the age in seconds of the pod's new processes, and a
+        connection that has heard from them stays. ``namespaces`` has the path for each local pod's address.
+        """
+        ...
+
     async def check_host(self, required_ports: tuple[RequiredPort, ...]) -> tuple[HostProblem, ...]:
         """Fix the host settings that break pods, where it is safe to do so, and return the remaining problems.
 

@@ -29,6 +29,7 @@ from orchestr8.worker.network.netns import dial
 from orchestr8.worker.network.overlay.overlay import Overlay
 from orchestr8.worker.network.pod_links import PodLinks
 from orchestr8.worker.network.policy.loader import PolicyLoader
+from orchestr8.worker.network.resets import reset_connections
 from orchestr8.worker.network.services import handover
 from orchestr8.worker.network.services.api_relay import ApiRelay
 from orchestr8.worker.network.services.health_checks import HealthCheckServer
@@ -108,6 +109,9 @@ class KernelNetwork:
 
     async def count_connections(self, address: str, port: int) -> int:
         return await handover.count_connections(self._commands, address, port)
+
+    async def reset_connections(self, dead: Mapping[str, float | None], namespaces: Mapping[str, str]) -> bool:
+        return await reset_connections(self._commands, dead, namespaces)
 
     async def check_host(self, required_ports: tuple[RequiredPort, ...]) -> tuple[HostProblem, ...]:
         addressing = NodeAddressing(

@@ -17,7 +17,7 @@ from orchestr8.util.descriptors import closing_fd
 from orchestr8.worker.network.base import NetworkFailed, PodPortRefused
 
 _CLONE_NEWNET = 0x40000000
-_OWN_NETNS = "/proc/thread-self/ns/net"
+OWN_NETNS = "/proc/thread-self/ns/net"
 _LOCALHOST = ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1"))
 _CONNECT_SECONDS = 10
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -29,7 +29,7 @@ async def dial(netns: str, port: int, address: str = "") -> trio.SocketStream:
     reason = ""
     for family, host in targets:
         try:
-            sock = await trio.to_thread.run_sync(_create_socket, netns, family)
+            sock = await trio.to_thread.run_sync(create_socket, netns, family, socket.SOCK_STREAM)
         except OSError as error:
             if family == socket.AF_INET6 and reason:
                 break  # this kernel has no IPv6
@@ -50,12 +50,14 @@ async def _connect(sock: trio.socket.SocketType, address: str, port: int) -> tri
     return trio.SocketStream(sock)
 
 
-def _create_socket(netns: str, family: socket.AddressFamily) -> socket.socket:
-    """Create a TCP socket in the network namespace at the path ``netns``. Blocking."""
-    with closing_fd(os.open(_OWN_NETNS, os.O_RDONLY)) as own, closing_fd(os.open(netns, os.O_RDONLY)) as pod:
+def create_socket(
+    netns: str, family: socket.AddressFamily, kind: socket.SocketKind, protocol: int = 0
+) -> socket.socket:
+    """Create a socket in the network namespace at the path ``netns``. Blocking."""
+    with closing_fd(os.open(OWN_NETNS, os.O_RDONLY)) as own, closing_fd(os.open(netns, os.O_RDONLY)) as pod:
         _enter(pod)
         try:
-            return socket.socket(family, socket.SOCK_STREAM)
+            return socket.socket(family, kind, protocol)
         finally:
             _enter(own)
 

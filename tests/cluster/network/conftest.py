@@ -22,6 +22,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SERVICE_CIDR = "10.96.0.0/16"
 STATE_DIRECTORY = "/var/lib/orchestr8/worker"
+NODES_V6 = {"w1": "fd00:77::11", "w2": "fd00:77::12"}
+PODS_V6 = {"a": "fd00:70:0:1::5", "b": "fd00:70:0:1::6", "c": "fd00:70:0:2::5", "d": "fd00:70:0:2::6"}
 _PATIENT: Question = {"reply_seconds": 20}  # a request that must succeed is sent only once
 
 
@@ -185,6 +187,28 @@ class Nodes:
 def nodes(session_lab_of: MakeLab) -> Iterator[Nodes]:
     with session_lab_of("w1", "w2") as lab:
         nodes = Nodes(lab)
+        yield nodes
+        for network in nodes.networks:
+            network.end()
+
+
+@pytest.fixture(scope="module")
+def dual(session_lab_of: MakeLab) -> Iterator[Nodes]:
+    """Yield nodes like those of ``nodes``, but dual-stack."""
+    with session_lab_of("w1", "w2") as lab:
+        lab.outside(["ip", "addr", "add", "fd00:77::1/64", "dev", "br0", "nodad"])
+        for name, ip in NODES_V6.items():
+            lab[name].run(["ip", "addr", "add", f"{ip}/64", "dev", "eth0", "nodad"])
+        nodes = Nodes(lab)
+        for number, network in enumerate(nodes.networks, start=1):
+            ranges = [f"10.70.{number}.0/24", f"fd00:70:0:{number}::/64"]
+            network.open([network.node_ip, NODES_V6[f"w{number}"]], ranges, [SERVICE_CIDR, "fd00:96::/112"])
+            other = 3 - number
+            theirs = (f"10.70.{other}.0/24", f"fd00:70:0:{other}::/64")
+            node_ips = (lab[f"w{other}"].ip, NODES_V6[f"w{other}"])
+            network.sync_routes([NodeRoute(node=f"w{other}", node_ips=node_ips, pod_cidrs=theirs)])
+            for pod in (nodes.a, nodes.b) if number == 1 else (nodes.c, nodes.d):
+                network.attach(f"uid-{pod.name}", pod.pid, [pod.ip, PODS_V6[pod.name]])
         yield nodes
         for network in nodes.networks:
             network.end()

@@ -3,46 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
-import pytest
-
-from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
+from orchestr8.worker.network.base import Backend, ProxyPort
 from tests.cluster.api import until
-from tests.cluster.conftest import MakeLab
-from tests.cluster.network.conftest import SERVICE_CIDR, Nodes
+from tests.cluster.network.conftest import NODES_V6, PODS_V6, Nodes
 from tests.support.cluster.network.services import names
 
 WEB, VIP = "fd00:96::10", "fd00:77::222"
-NODES = {"w1": "fd00:77::11", "w2": "fd00:77::12"}
-PODS = {"a": "fd00:70:0:1::5", "b": "fd00:70:0:1::6", "c": "fd00:70:0:2::5", "d": "fd00:70:0:2::6"}
-
-
-@pytest.fixture(scope="module")
-def dual(session_lab_of: MakeLab) -> Iterator[Nodes]:
-    """Yield nodes like those of ``nodes``, but dual-stack."""
-    with session_lab_of("w1", "w2") as lab:
-        lab.outside(["ip", "addr", "add", "fd00:77::1/64", "dev", "br0", "nodad"])
-        for name, ip in NODES.items():
-            lab[name].run(["ip", "addr", "add", f"{ip}/64", "dev", "eth0", "nodad"])
-        nodes = Nodes(lab)
-        for number, network in enumerate(nodes.networks, start=1):
-            ranges = [f"10.70.{number}.0/24", f"fd00:70:0:{number}::/64"]
-            network.open([network.node_ip, NODES[f"w{number}"]], ranges, [SERVICE_CIDR, "fd00:96::/112"])
-            other = 3 - number
-            theirs = (f"10.70.{other}.0/24", f"fd00:70:0:{other}::/64")
-            node_ips = (lab[f"w{other}"].ip, NODES[f"w{other}"])
-            network.sync_routes([NodeRoute(node=f"w{other}", node_ips=node_ips, pod_cidrs=theirs)])
-            for pod in (nodes.a, nodes.b) if number == 1 else (nodes.c, nodes.d):
-                network.attach(f"uid-{pod.name}", pod.pid, [pod.ip, PODS[pod.name]])
-        yield nodes
-        for network in nodes.networks:
-            network.end()
 
 
 def serve(nodes: Nodes, *pods: str, **changes: Any) -> None:
-    backends = tuple(sorted(Backend(PODS[name], 8080) for name in pods))
+    backends = tuple(sorted(Backend(PODS_V6[name], 8080) for name in pods))
     fields: dict[str, Any] = {"name": "default/web/http", "cluster_ip": WEB, "protocol": "tcp", "port": 80, **changes}
     for network, prefix in ((nodes.w1, "fd00:70:0:1:"), (nodes.w2, "fd00:70:0:2:")):
         local = tuple(backend for backend in backends if backend.ip.startswith(prefix))
@@ -51,7 +23,7 @@ def serve(nodes: Nodes, *pods: str, **changes: Any) -> None:
 
 def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None:
     serve(dual, "a", "c", "d")
-    assert set(dual.b.ask(WEB, 80, count=60)) == {f"{name} {PODS['b']}" for name in "acd"}
+    assert set(dual.b.ask(WEB, 80, count=60)) == {f"{name} {PODS_V6['b']}" for name in "acd"}
     assert names(dual.w2.ask(WEB, 80, count=60)) == {"a", "c", "d"}
     serve(dual, "a")
     assert names(dual.a.ask(WEB, 80, count=3)) == {"a"}, "a pod must reach itself"
@@ -65,9 +37,9 @@ def test_pods_and_nodes_reach_a_service_by_its_ipv6_address(dual: Nodes) -> None
 
 def test_node_port_works_and_local_policy_preserves_the_source_ip(dual: Nodes) -> None:
     serve(dual, "a", "c", node_port=30080)
-    assert names(dual.ask_from_outside(NODES["w2"], 30080, count=40)) == {"a", "c"}
+    assert names(dual.ask_from_outside(NODES_V6["w2"], 30080, count=40)) == {"a", "c"}
     serve(dual, "a", node_port=30080, external_local_only=True)
-    assert dual.ask_from_outside(NODES["w1"], 30080, count=2) == ["a fd00:77::1"] * 2
+    assert dual.ask_from_outside(NODES_V6["w1"], 30080, count=2) == ["a fd00:77::1"] * 2
 
 
 def test_session_affinity_keeps_the_backend(dual: Nodes) -> None:

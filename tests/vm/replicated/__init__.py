@@ -21,6 +21,7 @@ its successor's first write. Most tests end by reading the records from the seco
 - `test_12`: an older cluster backup is restored after a failover
 - `test_delays`: the worker stops, and then the link is cut while the host answers pings; the primary stays off after a
   blackout
+- `test_failover`: a database's host loses power while its application, on the other host, has an idle connection
 - `test_rewinds`: the secondary, the primary and the only current copy are restored from a backup of their VM; a block
   differs; DRBD's metadata is damaged
 - `test_upgrade`: masters and workers of the last release are upgraded under writes; it runs first, and the other tests

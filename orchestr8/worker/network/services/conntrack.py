@@ -1,4 +1,4 @@
-"""Removes UDP conntrack entries that point to a backend that no longer exists.
+"""Parses conntrack entries, and removes the UDP entries that point to a backend that no longer exists.
 
 The kernel translates the first packet of a flow and caches the result, and UDP has no connection close to clear it.
 Staleness depends only on the entries and the Service ports in effect.
@@ -7,12 +7,13 @@ Staleness depends only on the entries and the Service ports in effect.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
 from orchestr8.worker.network.base import ANY_PROTOCOL, Backend, NetworkFailed, ProxyPort
 from orchestr8.worker.network.commands import CommandRunner
+from orchestr8.worker.network.socket_abort import SocketEnds
 
 _FIELD = re.compile(r"\b(src|dst|sport|dport)=(\S+)")
 
@@ -25,15 +26,24 @@ class ConntrackEntry(msgspec.Struct, frozen=True, order=True):
     backend: Backend
 
 
-def parse_entries(text: str) -> set[ConntrackEntry]:
-    """Parse ``conntrack -L`` output. Each line has the fields of the original direction, then of the reply."""
-    flows = set()
+def parse_directions(text: str) -> Iterator[tuple[SocketEnds, SocketEnds]]:
+    """Parse ``conntrack -L`` output into each flow as its client sees it, and as its server does."""
     for line in text.splitlines():
         fields = _FIELD.findall(line)
         if [name for name, _ in fields] == ["src", "dst", "sport", "dport"] * 2:
-            values = [value for _, value in fields]
-            flows.add(ConntrackEntry(values[1], int(values[3]), Backend(values[4], int(values[6]))))
-    return flows
+            yield _parse_direction(fields[:4]), _parse_direction(fields[4:])
+
+
+def _parse_direction(fields: list[tuple[str, str]]) -> SocketEnds:
+    source, destination, source_port, destination_port = (value for _, value in fields)
+    return SocketEnds(source, int(source_port), destination, int(destination_port))
+
+
+def parse_entries(text: str) -> set[ConntrackEntry]:
+    return {
+        ConntrackEntry(client.peer_ip, client.peer_port, Backend(server.local_ip, server.local_port))
+        for client, server in parse_directions(text)
+    }
 
 
 def stale_entries(flows: Iterable[ConntrackEntry], ports: Sequence[ProxyPort], node_ip: str) -> list[ConntrackEntry]:
@@ -71,12 +81,20 @@ def _valid_backends(port: ProxyPort, target: Backend, node_ip: str) -> set[Backe
 
 async def remove_stale(commands: CommandRunner, ports: Sequence[ProxyPort], node_ip: str) -> None:
     """Remove stale entries. ``ports`` must be in the family of ``node_ip``. Raises NetworkFailed."""
-    family = ("-f", "ipv6" if ":" in node_ip else "ipv4", "-p", "udp")
+    family = ("-f", family_of(node_ip), "-p", "udp")
     for flow in stale_entries(parse_entries(await commands.run("conntrack", "-L", *family)), ports, node_ip):
         target = ("--orig-dst", flow.address, "--orig-port-dst", str(flow.port))
-        try:
-            await commands.run("conntrack", "-D", *family, *target, "--reply-src", flow.backend.ip)
-        except NetworkFailed as error:
-            # The entry has already expired.
-            if "0 flow entries have been deleted" not in error.message:
-                raise
+        await delete(commands, *family, *target, "--reply-src", flow.backend.ip)
+
+
+def family_of(address: str) -> str:
+    return "ipv6" if ":" in address else "ipv4"
+
+
+async def delete(commands: CommandRunner, *selection: str) -> None:
+    """Delete the selected entries, unless they have already expired. Raises NetworkFailed."""
+    try:
+        await commands.run("conntrack", "-D", *selection)
+    except NetworkFailed as error:
+        if "0 flow entries have been deleted" not in error.message:
+            raise

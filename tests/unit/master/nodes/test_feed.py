@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from typing import Any
 
 import msgspec
@@ -16,12 +17,13 @@ from orchestr8.api.meta import LocalObjectReference, ObjectMeta, with_metadata
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.container import ConfigMapEnvSource, EnvFromSource, EnvVarSource, SecretKeySelector
 from orchestr8.api.pods.pod import Container, EnvVar, Pod, PodSpec, PodStatus, Volume
+from orchestr8.api.pods.status import ContainerState, ContainerStateRunning, ContainerStatus
 from orchestr8.api.pods.volumes import ConfigMapVolumeSource, SecretVolumeSource
 from orchestr8.master.nodes import assignments
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, referenced_objects
 from orchestr8.master.nodes.feed import Feed
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
-from orchestr8.master.nodes.public_objects import PublicObjects
+from orchestr8.master.nodes.public_objects import PublicObjects, changed_pod_addresses, with_packs
 from orchestr8.worker.agent.assignments import Assignments as AgentAssignments
 from tests.support.nodes.fakes import FakeStore, Masters, key_of, masters
 from tests.support.nodes.feed import Seen, Worker, fresh_state
@@ -114,7 +116,8 @@ async def test_full_state_contains_only_objects_that_the_node_may_see(autojump_c
         worker = Worker()
         nursery.start_soon(listen, made, worker)
         await trio.sleep(1)
-        assert sorted(name for _, _, name in worker.objects) == ["c1", "mine", "s1", "slice", "svc", "w1", "w2"]
+        names = ["c1", "mine", "s1", "slice", "svc", "w1", "w1", "w2", "w2"]  # each node also has its pod addresses
+        assert sorted(name for _, _, name in worker.objects) == names
         assert worker.revision == made.store.revision
         seen = worker.objects[("Node", "", "w1")]
         assert seen["spec"] == {"podCIDR": "10.244.1.0/24"}
@@ -134,12 +137,36 @@ async def test_incremental_updates_follow_the_full_state(autojump_clock: trio.ab
         await trio.sleep(1)
         made.store.put(Secret(metadata=meta("s1")), pod("mine", secret="s1"), Service(metadata=meta("svc")), node("w2"))
         await trio.sleep(1)
-        assert sorted(name for _, _, name in worker.objects) == ["mine", "s1", "svc", "w2"]
+        assert sorted(name for _, _, name in worker.objects) == ["mine", "s1", "svc", "w2", "w2"]
         made.store.delete(pod("mine"))
         made.store.delete(Service(metadata=meta("svc")))
         await trio.sleep(1)
         # the Secret is removed with the last pod that uses it
-        assert sorted(name for _, _, name in worker.objects) == ["w2"]
+        assert sorted(name for _, _, name in worker.objects) == ["w2", "w2"]
+        nursery.cancel_scope.cancel()
+
+
+async def test_every_node_learns_when_a_pod_restarts_or_ends(autojump_clock):
+    def running(name, ip, *starts, phase="Running"):
+        times = (dt.datetime.fromtimestamp(each, dt.UTC) for each in starts)
+        states = (ContainerState(running=ContainerStateRunning(started_at=each)) for each in times)
+        containers = tuple(ContainerStatus(state=each) for each in states)
+        reported = PodStatus(phase=phase, pod_ip=ip, container_statuses=containers)
+        return msgspec.structs.replace(pod(name, "w2"), status=reported)
+
+    async def listed():
+        await trio.sleep(1)
+        return worker.objects["PodAddresses", "", "w2"].get("started", {})
+
+    async with masters("m1") as made, trio.open_nursery() as nursery:
+        made.store.put(node("w2"), running("db", "10.244.1.5", 100, 150), running("job", "10.244.1.6", 120))
+        worker = Worker()
+        nursery.start_soon(listen, made, worker)
+        assert await listed() == {"10.244.1.5": 100, "10.244.1.6": 120}
+        made.store.put(running("db", "10.244.1.5", 200, 150), running("job", "10.244.1.6", phase="Succeeded"))
+        assert await listed() == {"10.244.1.5": 150}
+        made.store.delete(pod("db"))
+        assert await listed() == {}
         nursery.cancel_scope.cancel()
 
 
@@ -177,8 +204,8 @@ async def test_own_status_reports_are_not_echoed_to_the_node(autojump_clock: tri
             nursery.start_soon(listen, made, worker)
             await trio.sleep(1)
             message_count = len(worker.messages)
-            for ip in ("10.244.1.7", "10.244.1.8"):
-                await connection.call("node.status", {"pods": [status("mine", phase="Running", pod_ip=ip)]})
+            for phase in ("Pending", "Running"):
+                await connection.call("node.status", {"pods": [status("mine", phase=phase)]})
             await trio.sleep(1)
             assert len(worker.messages) == message_count
             nursery.cancel_scope.cancel()
@@ -323,13 +350,16 @@ def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) ->
         elif verb == "delete" and store.view().stored(*key_of(obj)) is not None:
             store.delete(obj)
         elif verb == "tell":
-            dirty = []
+            dirty, public = [], PublicObjects()
             for change in store.state.since(sent_revision):
+                for key in changed_pod_addresses(change):
+                    public.mark(key, change.revision)
                 everybody, nodes = affected_nodes(change)
                 if everybody or "w1" in nodes or assigned.is_needed(change.key):
                     dirty.append(change.key)
             sent_revision = store.revision
-            for message in assigned.changes(store.view(), dirty):
+            own = assigned.changes(store.view(), dirty)
+            for message in with_packs(public.seal(store.view()).packs, own, sent_revision):
                 worker.take(message)
     fresh = Worker()
     for message in fresh_state("w1", store.view()):
