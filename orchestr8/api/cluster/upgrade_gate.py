@@ -34,6 +34,7 @@ class Feature(Enum):
     DEVELOPERS = "0.4.0", "give a namespace to a developer"
     EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
+    REQUEST_LOG = "0.4.0", "log requests"
     SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
 
     def __init__(self, since: str, action: str) -> None:

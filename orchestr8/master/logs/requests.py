@@ -15,6 +15,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.upgrade_gate import Feature, node_versions, require_upgraded
 from orchestr8.api.machinery import selectors
 from orchestr8.api.network.request_log import REQUESTS_SHOWN_MAX, LoggedRequest, RequestSearch
 from orchestr8.api.network.service import Service
@@ -77,17 +78,20 @@ class RequestReader:
         self._tail = tail
         self._follow = follow
         self._sees_nodes = sees_nodes
+        self._live_since_milliseconds = 0
         self._positions: dict[str, int] = {}
         self._failures: set[LogNote] = set()
 
     async def run(self, send: Send) -> None:
         """Send the whole response. Raises only what ``send`` raises."""
-        view = self._deps.store.view()
+        view, now = self._deps.store.view(), self._deps.clock.now()
         # A node that no longer runs a proxy may still have requests.
         await self._send_round(
             send, {each.metadata.name for each in view.list(Node) if not is_silent(each)}, self._tail
         )
         await send(b'{"type": "live"}\n')
+        if self._tail is not None:  # a node that responds late must not add its whole history
+            self._live_since_milliseconds = int(1000 * now.timestamp())
         while self._follow:
             await trio.sleep(_POLL_SECONDS)
             await self._send_round(send, set(), None)
@@ -122,8 +126,10 @@ class RequestReader:
         node = self._deps.store.view().get(Node, "", name)
         if node is None or is_silent(node):
             raise Unavailable(f"node {name} is not responding")
+        require_upgraded(Feature.REQUEST_LOG, node_versions([node]))
         position = self._positions.get(name, 0)
-        search = msgspec.structs.replace(self._search, tail=tail, after=position)
+        since = max(self._search.since_milliseconds, 0 if name in self._positions else self._live_since_milliseconds)
+        search = msgspec.structs.replace(self._search, tail=tail, after=position, since_milliseconds=since)
         found: list[LoggedRequest] = []
         with trio.move_on_after(_NODE_SECONDS), self._worker_streams.one(name):
             async with query_worker(self._deps.sessions, name, USAGE_REQUESTS, search) as batches:

@@ -89,7 +89,7 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
     view = view_of(settings(httpPort=port), *sites, *services)
     routes = routes_of(view, routing.ingress_routes(view).listeners)
     # Without the UID of their namespace, requests would be neither written nor sampled.
-    routes = replace(routes, namespace_uids=((sites[0].metadata.namespace, "uid"),), check_token="0" * 32)
+    routes = replace(routes, namespace_uids=((sites[0]["metadata"]["namespace"], "uid"),), check_token="0" * 32)
     with ExitStack() as stack:
 
         def by_hand(name: str, address: str, head: str) -> _Running:
@@ -133,13 +133,14 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
 
 
 def _by_hand(directory: Path, address: str, port: int, backend: int) -> str:
-    """Return a typical manual configuration for the same hosts: a host map and the same forwarding headers."""
+    """Return a typical manual configuration for the same hosts: a host map and the same added headers."""
     frontend = f"""frontend all
   bind {address}:{port}
   option forwardfor
   http-request set-header x-real-ip %[src]
   http-request set-header x-forwarded-proto http
   http-request set-header x-forwarded-host %[req.hdr(host)]
+  http-request set-header x-request-id %[uuid]
   use_backend %[req.hdr(host),field(1,:),lower,map_str({directory}/hosts.map)]
 """
     return frontend + "".join(f"backend s{n}\n  server s {_BACKEND}:{backend}\n" for n in range(HOSTS))

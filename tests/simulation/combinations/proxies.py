@@ -1,6 +1,6 @@
 """A model of HAProxy on each node, which acts only on the files that its worker gives it.
 
-It follows hold.lua, hold_map.lua and counting.lua, and the retries of the rendered configuration.
+It follows hold.lua, hold_map.lua, counting.lua and request_log.lua, and the retries of the rendered configuration.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import re
 import ssl
+import uuid
 from collections import Counter
 from functools import partial
 from pathlib import Path
@@ -19,6 +20,7 @@ import trio.testing
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.network import site_traffic
+from orchestr8.api.network.request_log import CHECK_HEADER
 from orchestr8.applications.site_check import UNREACHABLE
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.ingress.routes.model import Listener, Routes, RuleBackend
@@ -39,6 +41,7 @@ class Proxies:
     def __init__(self, world: World, programs: Programs, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self._world, self._programs, self._home = world, programs, home
         self._routes: dict[bytes, Routes] = {}  # by the version of the configuration that was rendered from them
+        self.logged: dict[str, tuple[str, str]] = {}  # the host and status of each request, by its ID
         self._holds: dict[str, str] = {}  # the file, by the proxy's pod
         self._in_flight = Counter[tuple[str, str]]()  # by the proxy's pod and the cluster IP
         world.web = AsyncMock(side_effect=AssertionError("only the cluster's own CA may issue certificates"))
@@ -71,7 +74,7 @@ class Proxies:
         lines = map(str.split, self._holds.get(proxy.sandbox.pod_uid, "").splitlines())
         return [address for address, _, expiry, *_ in lines if int(expiry) > now]
 
-    async def request(self, proxy: Program, host: str, write: str = "") -> str:
+    async def request(self, proxy: Program, host: str, write: str = "", token: str = "") -> str:
         """Send a request through a proxy, and return its outcome. NO_PROXY means that it reached no pod."""
         if (listener := self._find_listener(proxy, host)) is None:
             return NO_ROUTE
@@ -80,6 +83,7 @@ class Proxies:
             return f"{rule.redirect.status}, redirected"
         outcome = await self._forward(proxy, backend := rule.backends[0], write)
         self._count(proxy, host, backend, outcome)
+        self._log(proxy, host, backend, outcome, token)
         return outcome
 
     async def _forward(self, proxy: Program, backend: RuleBackend, write: str) -> str:
@@ -102,9 +106,12 @@ class Proxies:
         finally:
             self._in_flight[key] -= 1
 
-    def _find_listener(self, proxy: Program, host: str) -> Listener | None:
+    def _served_routes(self, proxy: Program) -> Routes:
         files = proxy.worker.host.files.get((proxy.sandbox.pod_uid, "config"), {})
-        listeners = self._routes[files[secret.VERSION_KEY].data].listeners if files else ()
+        return self._routes[files[secret.VERSION_KEY].data] if files else Routes()
+
+    def _find_listener(self, proxy: Program, host: str) -> Listener | None:
+        listeners = self._served_routes(proxy).listeners
         return next((each for each in listeners if (each.protocol, each.host.name) == ("HTTPS", host)), None)
 
     def _count(self, proxy: Program, host: str, backend: RuleBackend, outcome: str) -> None:
@@ -113,6 +120,18 @@ class Proxies:
         line = f"{self._world.clock.now().timestamp():.0f} {namespace}/{host}/{service} {' '.join(map(str, counts))}\n"
         files, uid = proxy.worker.host.volumes.appended, proxy.sandbox.pod_uid
         files[uid] = files.get(uid, b"") + line.encode()
+
+    def _log(self, proxy: Program, host: str, backend: RuleBackend, outcome: str, token: str) -> None:
+        routes, (namespace, _, service) = self._served_routes(proxy), backend.service.partition("/")
+        is_check = bool(token and routes.check_token)
+        if (is_check and token == routes.check_token) or not (uid := dict(routes.namespace_uids).get(namespace)):
+            return
+        id_, status = str(uuid.UUID(int=len(self.logged))), "200" if outcome == OK else "500"
+        self.logged[id_] = host, status
+        started = int(1000 * self._world.clock.now().timestamp())
+        line = f"{uid} {namespace}/{host}/{service} {started} 1 {status} 1 {id_} GET /{'check' if is_check else ''}\n"
+        files, pod = proxy.worker.host.volumes.logged, proxy.sandbox.pod_uid
+        files[pod] = files.get(pod, b"") + line.encode()
 
     async def _run_proxy(self, proxy: Program) -> int:
         with self._programs.listening(proxy):
@@ -151,8 +170,9 @@ class Proxies:
         async with connection:
             with contextlib.suppress(trio.BrokenResourceError):
                 stream = trio.SSLStream(connection, context, server_side=True, https_compatible=True)
-                if host := re.search(rb"Host: ([^:\r]+)", await stream.receive_some()):
-                    outcome = await self.request(proxy, host[1].decode())
+                if host := re.search(rb"Host: ([^:\r]+)", head := await stream.receive_some()):
+                    token = re.search(rf"{CHECK_HEADER}: (\w+)", head.decode())
+                    outcome = await self.request(proxy, host[1].decode(), token=token[1] if token else "missing")
                     if outcome != NO_PROXY:
                         status = "200" if outcome == OK else outcome[:3]
                         await stream.send_all(f"HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n".encode())

@@ -21,7 +21,7 @@ from orchestr8.rpc.methods.workers import HOST_CONTROL
 from orchestr8.rpc.service import RpcService
 from tests.simulation import steady
 from tests.simulation.cluster.world import SimWorker
-from tests.simulation.combinations import checks, descriptions, rehearsals  # noqa: F401 - it registers an action
+from tests.simulation.combinations import checks, descriptions, rehearsals, request_log  # noqa: F401 - they add actions
 from tests.simulation.combinations.actions import ACTIONS, APPS
 from tests.simulation.combinations.owner import Finding, Owner
 from tests.simulation.combinations.programs import BLOG, BLOG_DATABASE, DATABASE, WRONG_SCHEMA

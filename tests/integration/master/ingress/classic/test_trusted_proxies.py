@@ -27,7 +27,8 @@ CLAIMS = {
 
 
 def forwarded(answer):
-    return {name: value for name, value in answer.seen["headers"].items() if name not in ("host", "accept-encoding")}
+    others = ("host", "accept-encoding", "x-request-id")
+    return {name: value for name, value in answer.seen["headers"].items() if name not in others}
 
 
 @pytest.mark.parametrize(("trusted", "status"), [([], 308), (["10.0.0.0/8"], 308), (TRUSTED, 200)])
