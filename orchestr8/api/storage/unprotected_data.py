@@ -8,11 +8,12 @@ from typing import Any
 import msgspec
 
 EXCLUDED, NO_TARGET, NO_BACKUP_YET = "Excluded", "NoTarget", "NoBackupYet"
-UNSUPPORTED, TEMPORARY = "Unsupported", "Temporary"
+TARGET_UNREACHABLE, UNSUPPORTED, TEMPORARY = "TargetUnreachable", "Unsupported", "Temporary"
 _WHY = {
     EXCLUDED: "excluded from backups",
     NO_TARGET: "the cluster has no backup target",
     NO_BACKUP_YET: "no backup yet",
+    TARGET_UNREACHABLE: "the backup target cannot be reached",
     UNSUPPORTED: "such a volume cannot be backed up",
     TEMPORARY: "deleted with each pod",
 }
@@ -37,8 +38,8 @@ class UnprotectedData(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
 
     @property
     def awaits_backup(self) -> bool:
-        """Return whether the data is like any other claim's, except that its first backup is still missing."""
-        return self.reason in (NO_TARGET, NO_BACKUP_YET)
+        """Return whether the data is like any other claim's, except that no backup of it is available now."""
+        return self.reason in (NO_TARGET, NO_BACKUP_YET, TARGET_UNREACHABLE)
 
     @property
     def is_per_node(self) -> bool:

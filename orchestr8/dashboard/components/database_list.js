@@ -22,6 +22,7 @@ import { followOperation } from "./volume_actions.js";
 
 const LABEL = "orchestr8.io/database";
 const KINDS = ["Deployment", "Service", "PersistentVolumeClaim", "Secret", "NetworkPolicy"];
+const UNREACHABLE = "Databases cannot be backed up or restored, because the backup target cannot be reached.";
 const NO_TARGET = "Databases are not backed up, because the cluster has no backup target. To set one:";
 
 const address = (...parts) => ["/orchestr8/v1/databases", ...parts.map(encodeURIComponent)].join("/");
@@ -32,7 +33,7 @@ const claimOf = (database) =>
 
 /** Resolves to a `list` for the Deployments that pass `isDatabase`, and a `warning` if they are not backed up. */
 export async function databaseList(page, namespace, empty) {
-  const { engines, hasBackupTarget } = await api.get(address(namespace), { signal: page.signal });
+  const { engines, hasBackupTarget, isTargetUnreachable } = await api.get(address(namespace), { signal: page.signal });
   const list = table({
     label: "Databases",
     filter: false,
@@ -49,7 +50,9 @@ export async function databaseList(page, namespace, empty) {
   });
   const isDatabase = (each) =>
     each.metadata.labels?.[LABEL] === each.metadata.name && Object.hasOwn(engines, engineOf(each)) && claimOf(each);
-  const warning = !hasBackupTarget && [notice("warn", NO_TARGET), command("orchestr8 backup target set URL")];
+  const warning = hasBackupTarget
+    ? isTargetUnreachable && notice("bad", UNREACHABLE)
+    : [notice("warn", NO_TARGET), command("orchestr8 backup target set URL")];
   return { list, isDatabase, warning, engines };
 }
 

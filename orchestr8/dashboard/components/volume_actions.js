@@ -41,8 +41,7 @@ export function backupButtons(volume, refresh) {
     async run() {
       const report = (text) => announce(`Backing up ${volume.claim}: ${text}`, "busy");
       report("starting");
-      await runOperation(volume, "backups", { body: {}, report });
-      refresh();
+      await runOperation(volume, "backups", { body: {}, report }).finally(refresh);
     },
   });
   const listBackups = async (signal) =>

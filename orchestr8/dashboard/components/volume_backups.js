@@ -16,6 +16,7 @@ const STATES = {
   Missing: ["warn", "Missing"],
   Old: ["warn", "Overdue"],
   FilesChanged: ["warn", "May be inconsistent"],
+  TargetUnreachable: ["bad", "Target unreachable"],
   Failed: ["bad", "Failed"],
   VerificationFailed: ["bad", "Trial restore failed"],
 };

@@ -67,7 +67,7 @@ class BackupHandler:
         """Create backups and copy them to the targets, forever."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.keeper.run)
-            nursery.start_soon(self.owner.run)
+            nursery.start_soon(self.owner.run, self._clock)
             nursery.start_soon(keep_target_copies, self.keeper, self.owner, self._clock)
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response | StreamResponse:

@@ -2,11 +2,13 @@
 
 The leader reads the owner records every minute, and stores the outcome for schedules and `status`. That outcome may be
 old, for example after the cluster was switched off, so every write also needs a recent reading by its own master.
+The leader also stores whether its readings succeed, because no backup in an unreachable target is up to date.
 Nodes write only when a master asks them to, so all of their requests pass through ``GuardedStreams``.
 """
 
 from __future__ import annotations
 
+import datetime as dt
 import math
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -28,9 +30,13 @@ from orchestr8.backup.restic.runner import Restic, open_restic
 from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.volume_rules.backup_target import (
+    BackupTarget,
     TargetNotOwned,
+    TargetOutage,
     explain_ownership,
+    outage_writes,
     ownership_writes,
+    read_outage,
     read_ownership,
     read_target,
     target_repository,
@@ -38,10 +44,14 @@ from orchestr8.master.volume_rules.backup_target import (
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.rpc.service import MessageStream
 from orchestr8.store.command import Txn
+from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.wakeup import next_tick
 
 _POLL_SECONDS = 2.0
 _RETRY_SECONDS = 10.0
+_OUTAGE_SECONDS = 60.0  # a shorter interruption, such as a restart of the target, is not reported
+_ERROR_CHARS = 500
 _ROUNDS = 4  # of reading and writing; more are needed only while other clusters keep writing too
 _READING_STREAMS = {
     each.name
@@ -65,15 +75,46 @@ class _Reading:
     request_seen_at: float = math.inf
 
 
+@dataclass(slots=True)
+class _Attempts:
+    """The leader's readings of one target. ``unanswered_since`` is monotonic, and None after a success."""
+
+    target: BackupTarget | None
+    unanswered_since: float | None
+    error: str = "it does not respond"
+
+
 class TargetOwner:
     def __init__(self, keeper: BackupManager, names: NameGenerator) -> None:
         self._keeper = keeper
         self._names = names
         self._reading = _Reading("")
         self._writes: set[trio.CancelScope] = set()
+        self._attempts = _Attempts(None, None)
 
-    async def run(self) -> None:
+    async def run(self, clock: Clock) -> None:
         """Answer other clusters and store the outcome while this master leads, forever."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._record_outages, clock)  # a reading can hang for minutes
+            await self._check_periodically()
+
+    async def _record_outages(self, clock: Clock) -> None:
+        store = self._keeper.store
+        while True:
+            await trio.sleep_until(next_tick(_POLL_SECONDS))
+            attempts, view = self._attempts, store.view()
+            if not store.leads or attempts.target is None or attempts.target != read_target(view):
+                continue
+            outage = stored = read_outage(view)
+            if attempts.unanswered_since is None:
+                outage = None
+            elif stored is None and (seconds := trio.current_time() - attempts.unanswered_since) >= _OUTAGE_SECONDS:
+                outage = TargetOutage(clock.now() - dt.timedelta(seconds=seconds), attempts.error[:_ERROR_CHARS])
+            if outage != stored:
+                with suppress(Orchestr8Error):  # the next poll tries again
+                    await store.propose(Txn(self._names.uid(), *outage_writes(view, outage)))
+
+    async def _check_periodically(self) -> None:
         store = self._keeper.store
 
         def triggers() -> tuple[object, ...]:
@@ -82,16 +123,20 @@ class TargetOwner:
         while True:
             handled, pause_seconds = triggers(), ownership.CHECK_SECONDS
             target, failure = read_target(store.view()), None
+            watched = target if store.leads else None
+            if self._attempts.target != watched or self._attempts.unanswered_since is None:
+                self._attempts = _Attempts(watched, trio.current_time())
             try:
                 if store.leads and target:
                     outcome = await self._check(target.address)
+                    self._attempts.unanswered_since = None
                     if triggers() == handled and outcome != read_ownership(store.view()):
                         await store.propose(Txn(self._names.uid(), *ownership_writes(store.view(), outcome)))
                     if outcome == PENDING:
                         pause_seconds = ownership.CONTEST_SECONDS / 3
             except Orchestr8Error as error:
                 get_logger().warning("cannot check who owns the backup target", reason=error.message)
-                pause_seconds = _RETRY_SECONDS
+                pause_seconds, self._attempts.error = _RETRY_SECONDS, error.message
                 address = target.address if target else ""
                 failure = CopyStatus(target=address, problem=f"{address}: {error.message}")
             if read_ownership(store.view()) != OWNED:  # no copy of the state is tried, which would report this

@@ -39,7 +39,7 @@ from orchestr8.master.storage.restore_points.claims import (
     snapshot_claims,
 )
 from orchestr8.master.storage.restore_points.notes import build_note
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.backup_target import read_outage, read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 
 _NEWEST_VERSION, _SNAPSHOT_SECONDS = 99, 15.0
@@ -56,7 +56,8 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
                 for each in claimed_volumes(view).values()
                 if target and each.namespace == namespace and (archive := status_in(target, each.volume).archive)
             }
-            return json_response({"engines": engines, "hasBackupTarget": target is not None, "archives": archives})
+            backups = {"hasBackupTarget": target is not None, "isTargetUnreachable": read_outage(view) is not None}
+            return json_response({"engines": engines, "archives": archives, **backups})
         case "POST", [namespace, name, "upgrade"]:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()

@@ -22,7 +22,7 @@ from orchestr8.util.names import NameGenerator
 
 TARGET_KEY = Key("ConfigMap", "kube-system", "orchestr8-backup-target")
 TARGET_FIELD = "target.json"
-_OWNERSHIP_FIELD = "ownership"
+_OWNERSHIP_FIELD, _OUTAGE_FIELD = "ownership", "outage.json"
 
 
 class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -31,6 +31,13 @@ class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     address: str
     since: dt.datetime
     secret: str = ""
+
+
+class TargetOutage(msgspec.Struct, frozen=True):
+    """The leader cannot read the target. ``error`` may name its address."""
+
+    since: dt.datetime
+    error: str
 
 
 class TargetNotOwned(Conflict):
@@ -54,10 +61,27 @@ def read_ownership(view: View) -> Ownership:
 
 def ownership_writes(view: View, ownership: Ownership) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
     """Return the comparisons and writes that store the ownership of the present target, if there is one."""
+    return _field_writes(view, _OWNERSHIP_FIELD, ownership)
+
+
+def read_outage(view: View) -> TargetOutage | None:
+    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
+    text = record.data.get(_OUTAGE_FIELD) if record else None
+    try:
+        return msgspec.json.decode(text, type=TargetOutage) if text else None
+    except msgspec.DecodeError:
+        return None
+
+
+def outage_writes(view: View, outage: TargetOutage | None) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
+    return _field_writes(view, _OUTAGE_FIELD, msgspec.json.encode(outage).decode() if outage else "")
+
+
+def _field_writes(view: View, name: str, text: str) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
     stored, record = view.stored(*TARGET_KEY), view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
     if stored is None or record is None:
         return (), ()
-    changed = change(record, data={**record.data, _OWNERSHIP_FIELD: ownership})
+    changed = change(record, data={**record.data, name: text})
     return (Compare(TARGET_KEY, stored.revision),), (Put(TARGET_KEY, codec.encode(changed)),)
 
 

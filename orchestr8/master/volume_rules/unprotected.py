@@ -21,6 +21,7 @@ from orchestr8.api.storage.unprotected_data import (
     EXCLUDED,
     NO_BACKUP_YET,
     NO_TARGET,
+    TARGET_UNREACHABLE,
     TEMPORARY,
     UNSUPPORTED,
     UnprotectedData,
@@ -37,7 +38,7 @@ from orchestr8.applications.followers import FOLLOWS
 from orchestr8.applications.image_volumes import EPHEMERAL_PATHS, ephemeral_paths
 from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.master.state.boundaries import BOUNDARY_KINDS, boundaries_in
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.backup_target import read_outage, read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.view import View
 
@@ -137,7 +138,9 @@ def _of_claim(view: View, claim: PersistentVolumeClaim, *, is_written: bool) -> 
         return data(reason=EXCLUDED)
     if (target := read_target(view)) is None:
         return data(reason=NO_TARGET)
-    return data(reason=NO_BACKUP_YET) if volume is None or status_in(target, volume).last is None else None
+    if volume is None or status_in(target, volume).last is None:
+        return data(reason=NO_BACKUP_YET)
+    return data(reason=TARGET_UNREACHABLE) if read_outage(view) is not None else None
 
 
 def _written_paths(spec: PodSpec) -> dict[str, str]:

@@ -14,7 +14,7 @@ from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, Volume
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target
+from orchestr8.master.volume_rules.backup_target import BackupTarget, read_outage, read_target
 from orchestr8.store.view import View
 from orchestr8.util.clock import LONG_AGO, is_future, past_time
 
@@ -22,6 +22,7 @@ UNMANAGED = "Unmanaged"  # of a type that orchestr8 does not back up, or not bou
 NO_TARGET, OPTED_OUT = "NoTarget", "OptedOut"
 PENDING = "Pending"  # the first backup is not overdue yet
 OK, MISSING, OLD, FAILED, UNVERIFIED = "Ok", "Missing", "Old", "Failed", "VerificationFailed"
+UNREACHABLE = "TargetUnreachable"  # the last backup cannot be restored now
 CHANGED = "FilesChanged"  # files were rewritten during the last live copy, and no backup command makes up for that
 _OVERDUE_AFTER = dt.timedelta(hours=6)  # leaves time for a large backup, and for others on the same node
 _FIRST_AFTER = dt.timedelta(minutes=10)  # a new volume's application must start before its backup command can work
@@ -54,6 +55,8 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
     elif status.last is None:
         since = max(target.since, volume.metadata.creation_timestamp or target.since)
         state = MISSING if abs(now - since) > _OVERDUE_AFTER else PENDING
+    elif read_outage(view) is not None:
+        state = UNREACHABLE
     elif is_future(status.last.at, now) or now - _expected_by(claim, status.last) > _OVERDUE_AFTER:
         state = OLD
     elif status.verified is not None and status.verified.error:

@@ -21,7 +21,13 @@ from orchestr8.master.cluster_backups import recovery, target, target_owner
 from orchestr8.master.cluster_backups.target_copies import keep_target_copies
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams, TargetOwner
 from orchestr8.master.status.problems.backup_target import unowned_target
-from orchestr8.master.volume_rules.backup_target import TargetNotOwned, read_ownership, target_repository, target_writes
+from orchestr8.master.volume_rules.backup_target import (
+    TargetNotOwned,
+    read_outage,
+    read_ownership,
+    target_repository,
+    target_writes,
+)
 from orchestr8.rpc.methods import RpcStream
 from orchestr8.rpc.methods.nodes import RaftHistory
 from orchestr8.store.command import Txn
@@ -53,7 +59,7 @@ class Copy:
         return Copy(self.directory, self.nursery, state, self.store.history.epoch + 1)
 
     def start(self):
-        self.nursery.start_soon(self.owner.run)
+        self.nursery.start_soon(self.owner.run, Clock())
         self.nursery.start_soon(keep_target_copies, self.keeper, self.owner, Clock())
 
     async def set_target(self, **options):
@@ -105,10 +111,22 @@ async def production(tmp_path, nursery, monkeypatch):
     return Copy(tmp_path, nursery)
 
 
+async def test_an_unreachable_target_is_recorded_until_it_is_back(production, tmp_path, monkeypatch):
+    monkeypatch.setattr(target_owner, "_OUTAGE_SECONDS", 0.5)
+    monkeypatch.setattr(target_owner, "_RETRY_SECONDS", 0.1)
+    await production.set_target()
+    (tmp_path / "target").rename(tmp_path / "unmounted")
+    production.nursery.start_soon(production.owner.run, Clock())
+    await until(lambda: read_outage(production.store.view()))
+    assert "cannot see the directory" in read_outage(production.store.view()).error
+    (tmp_path / "unmounted").rename(tmp_path / "target")
+    await until(lambda: not read_outage(production.store.view()))
+
+
 async def test_a_drill_leaves_the_target_to_the_running_cluster(production):
     await production.set_target()
     drill, before = production.restored(), await production.backups()
-    production.nursery.start_soon(production.owner.run)
+    production.nursery.start_soon(production.owner.run, Clock())
     drill.start()
 
     async def has_answered():

@@ -96,8 +96,11 @@ def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
     """Describe the archive of each claim that has one."""
     described = {}
     with suppress(Forbidden):
-        for claim, archive in cluster.api.get(f"{DATABASES_PATH}/{namespace}")["archives"].items():
-            if archive.get("epoch") and (ranges := archive.get("ranges")):
+        response = cluster.api.get(f"{DATABASES_PATH}/{namespace}")
+        for claim, archive in response["archives"].items():
+            if response.get("isTargetUnreachable"):
+                described[claim] = "nothing, while the backup target is unreachable"
+            elif archive.get("epoch") and (ranges := archive.get("ranges")):
                 end = format_time(archive["lateSince"]) if "lateSince" in archive else "now"
                 described[claim] = f"{format_time(ranges[0][0])} to {end}{', with gaps' if ranges[1:] else ''}"
             elif archive.get("epoch"):

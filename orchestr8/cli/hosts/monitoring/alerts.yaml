@@ -146,7 +146,7 @@ groups:
       - alert: Orchestr8VolumeBackupsFail
         expr: >-
           count by (state) (max by (namespace, persistentvolumeclaim, state)
-          (orchestr8_volume_backup_state{state=~"Missing|Old|Failed|VerificationFailed|FilesChanged"}))
+          (orchestr8_volume_backup_state{state=~"Missing|Old|TargetUnreachable|Failed|VerificationFailed|FilesChanged"}))
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -23,7 +23,7 @@ from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.state.node_absence import is_rebooting
-from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_backup, describe_restorable
 from orchestr8.master.storage.health.replication import WAITING, waiting_problem
 from orchestr8.master.storage.health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.master.volume_rules import matching as rules
@@ -128,7 +128,9 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     else:
         remedy = f"mount the disk on node {hostname} again, or check its trash: orchestr8 volume list --deleted"
     # The target may hold backups that are newer than a restored cluster state knows of.
-    if health.last is not None or reason != RESTORE_PENDING:
+    if reason != RESTORE_PENDING:
+        cause += f"; it has {describe_restorable(view, volume, now)}"
+    elif health.last is not None:
         cause += f"; it has {describe_backup(health, now)}"
     counted = sum(reason != NODE_DOWN or not pod.spec.node_name for pod in pods)  # a dead node counts its own pods
     problem = Problem(reason=reason, cause=cause, hurts=claimed.subject, remedy=remedy, since=since, pods=counted)

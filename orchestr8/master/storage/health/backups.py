@@ -22,9 +22,9 @@ from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.master.storage.health import velero
-from orchestr8.master.storage.health.archives import archive_problems, describe_gap
+from orchestr8.master.storage.health.archives import DELAYED, archive_problems, describe_archive, describe_gap
 from orchestr8.master.volume_rules import volume_backups as states
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.volume_rules.backup_target import read_outage, read_target
 from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import CLUSTER, Problem, affected_object
@@ -39,7 +39,7 @@ _PROBLEMS = {
     states.UNVERIFIED: ("VolumeVerificationFailed", "its backup may be unusable", "failed their trial restore"),
     states.CHANGED: ("VolumeBackupInconsistent", "its backup may be inconsistent", "changed during their backup"),
 }
-REASONS = frozenset(reason for reason, _, _ in _PROBLEMS.values())
+REASONS = frozenset({DELAYED, *(reason for reason, _, _ in _PROBLEMS.values())})
 _WITHOUT_BACKUP = {
     states.NO_TARGET: "no backup, because the cluster has no backup target",
     states.OPTED_OUT: "no backup, because the claim opts out",
@@ -85,7 +85,15 @@ def describe_backup(health: BackupHealth, now: dt.datetime) -> str:
         return _WITHOUT_BACKUP.get(health.state, "no backup")
     trial = _describe_trial(health.last, health.verified, now)
     source = "live copy" if health.last.is_live_copy else "snapshot"
-    return f"a backup that is {age(health.last.at, now)} old ({source}, {trial})"
+    where = ", but the backup target cannot be reached" if health.state == states.UNREACHABLE else ""
+    return f"a backup that is {age(health.last.at, now)} old ({source}, {trial}){where}"
+
+
+def describe_restorable(view: View, volume: PersistentVolume, now: dt.datetime) -> str:
+    """Like ``describe_backup``, for data that is lost. A database's archive has more than its last backup."""
+    health, target = backup_health(view, volume, now), read_target(view)
+    archive = describe_archive(states.status_in(target, volume)) if target and health.state != states.OPTED_OUT else ""
+    return f"{archive}, and {describe_backup(health, now)}" if archive else describe_backup(health, now)
 
 
 def _describe_trial(last: CompletedBackup, trial: Attempt | None, now: dt.datetime) -> str:
@@ -145,6 +153,14 @@ def backup_problem(claimed: ClaimedVolume, health: BackupHealth, now: dt.datetim
 def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield a problem for each affected claim, or a single problem if many claims are in the same state."""
     yield from velero.incomplete_backups(view)
+    if (outage := read_outage(view)) is not None:
+        yield Problem(
+            reason="BackupTargetUnreachable",
+            cause=f"the backup target cannot be reached, so nothing can be backed up or restored: {outage.error}",
+            hurts=CLUSTER,
+            remedy="orchestr8 backup target show  # then repair the target, or set another",
+            since=outage.since,
+        )
     by_state: dict[str, list[Problem]] = defaultdict(list)
     for claimed in claimed_volumes(view).values():
         health = backup_health(view, claimed.volume, now)
@@ -188,6 +204,7 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
             parts[0] += f" (oldest {age(min(each.at for each in current), now)}, {live} as a live copy)"
         others = {
             states.CHANGED: "changed during a live copy",
+            states.UNREACHABLE: "in a target that cannot be reached",
             states.PENDING: "waiting for the first backup",
             states.UNMANAGED: "cannot be backed up",
             states.OPTED_OUT: "opted out",

@@ -22,7 +22,7 @@ from orchestr8.api.storage.replication import (
 )
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.master.state.node_absence import is_rebooting
-from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_restorable
 from orchestr8.master.storage.health.comparison import difference_warning
 from orchestr8.master.storage.health.failover import seconds_until_failover
 from orchestr8.master.volume_rules.replicated_pods import pods_of
@@ -115,7 +115,8 @@ def waiting_problem(
 ) -> Problem:
     """Return the failure of a volume that is Waiting. ``restore_to`` is a node that could take its backup, or ""."""
     health, absent = backup_health(view, claimed.volume, now), _absent_nodes(view, volume.record.current)
-    cause = f"{_with_message('its replicated volume cannot be used', volume)}; it has {describe_backup(health, now)}"
+    restorable = describe_restorable(view, claimed.volume, now)
+    cause = f"{_with_message('its replicated volume cannot be used', volume)}; it has {restorable}"
     secondary = volume.record.secondary
     report = read_reports(claimed.volume).get(secondary)
     is_usable = report is None or report.disk in (*INTACT, "Outdated")  # an interrupted rebuild leaves no usable copy

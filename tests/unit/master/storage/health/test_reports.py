@@ -29,6 +29,7 @@ from tests.support.problems.volumes import BACKED_UP, LONG_AGO, TARGET, claimed,
 BACKUP = "a backup that is 3h old (live copy, trial restore passed 120m ago)"
 RESTORE = "orchestr8 volume restore data -n shop --from latest --to "
 FAILED = {**BACKED_UP, "failure": {"at": EARLIER, "error": "the target is unreachable"}}
+UNREACHABLE = change(TARGET, data={**TARGET.data, "outage.json": json.dumps({"since": EARLIER, "error": "refused"})})
 DEAD = node("w1", "Unknown")
 STRANDED = {"phase": "Running", "conditions": [condition("Ready", "False", reason="NodeNotReady")]}
 
@@ -87,6 +88,41 @@ def test_current_backup_is_described():
     assert backup_coverage(holding(*objects), NOW)["line"] == "1 of 1 up to date (oldest 3h, 1 as a live copy)"
     text = explain_claim(holding(*objects), "shop", "data", NOW)["text"]
     assert text == f"Claim data keeps its data on node w1 and has {BACKUP}."
+
+
+@pytest.mark.parametrize(
+    ("target", "backup", "state", "reason", "data_reason"),
+    [
+        (UNREACHABLE, BACKED_UP, "TargetUnreachable", "BackupTargetUnreachable", "TargetUnreachable"),
+        (TARGET, {**BACKED_UP, "target": "file:///former"}, "Missing", "VolumeBackupMissing", "NoBackupYet"),
+    ],
+    ids=["unreachable", "former"],
+)
+def test_backup_that_cannot_be_restored_is_not_up_to_date(target, backup, state, reason, data_reason):
+    objects = [target, node("w1"), *claimed(backup=backup)]
+    view, series = holding(*objects), Exposition("orchestr8")
+    assert [each.reason for each in problems(*objects)] == [reason]
+    coverage = backup_coverage(view, NOW)
+    assert coverage["line"].startswith("0 of 1 up to date") and coverage["states"] == {state: 1}
+    assert [each["reason"] for each in coverage["unprotected"]] == [data_reason]
+    write_volume(series, view, claimed_volumes(view)["shop", "data"], NOW)
+    assert [each.labels["state"] for each in samples(series.text()) if "state" in each.labels] == [state]
+
+
+@pytest.mark.parametrize(
+    ("archive", "reach"),
+    [
+        ({}, "all but the last minute of its writes"),
+        ({"lateSince": "2026-11-24T11:55:30Z"}, "its writes until about 2026-11-24 11:55:30 UTC"),
+        ({"lostAt": "2026-11-24T11:00:00Z"}, "its writes until at least 2026-11-24 09:00:10 UTC"),
+        ({"baseDueAt": "2026-11-24T11:00:00Z"}, "its writes until at least 2026-11-24 09:00:10 UTC"),
+    ],
+)
+def test_lost_database_is_reported_with_what_its_archive_can_restore(archive, reach):
+    archive = {"epoch": "e1", "ranges": [[LONG_AGO, "2026-11-24T09:00:10Z"]], **archive}
+    found = problems(TARGET, DEAD, node("w2"), *claimed(backup={**BACKED_UP, "archive": archive}))
+    assert found[0].cause.endswith(f"it has a WAL archive that can restore {reach}, and {BACKUP}")
+    assert "ArchiveDelayed" not in [each.reason for each in found]
 
 
 @pytest.mark.parametrize(
