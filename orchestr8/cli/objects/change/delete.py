@@ -15,7 +15,7 @@ from orchestr8.cli.options.completion import complete_names
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure, failure
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef, duration_seconds
-from orchestr8.errors import NotFound
+from orchestr8.errors import Forbidden, NotFound
 
 _POLL_SECONDS = 0.2
 _CASCADE = {"background": "Background", "foreground": "Foreground", "orphan": "Orphan"}
@@ -132,4 +132,8 @@ def _is_deleted(cluster: Cluster, item: ResourceRef, uid: str) -> bool:
         current = cluster.get(item)
     except NotFound:
         return True
+    except Forbidden:
+        if item.resource.kind != "Namespace":
+            raise
+        return True  # the roles that applied in the namespace have ended with it
     return bool(uid) and current["metadata"].get("uid") != uid
