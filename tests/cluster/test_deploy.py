@@ -15,6 +15,7 @@ from tests.cluster.conftest import MakeLab
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.lab import Lab
 from tests.support.cluster.one_host import BUSYBOX, DOCKERFILE, SERVE, Shell, one_host
+from tests.support.ingress.proxy.routes import certificate
 from tests.support.problems.advice import fixes
 
 
@@ -177,3 +178,34 @@ def test_version_that_responds_with_500_is_undone_or_reported(lab: Lab) -> None:
     assert healthy.returncode == 0 and f"warning: https://{host}/ responds with 500" in healthy.stderr
     assert "ca.crt" not in healthy.stdout
     shell("orchestr8 delete deploy,service,ingress -l orchestr8.io/application=store")
+
+
+@pytest.mark.slow
+def test_health_follows_a_hang_and_a_wrong_certificate_of_a_quiet_site(lab: Lab) -> None:
+    shell, host = Shell(lab, "kiosk"), "kiosk.example.org"
+
+    def wait_until_down(cause: str) -> None:
+        health = "orchestr8 get app kiosk -n kiosk -o jsonpath='{.status.health}: {.status.message}'"
+        until("it is down", lambda: shell(health), holds=f"Down: the site {host} {cause}".__eq__, seconds=240, step=5)
+        assert f"application kiosk/kiosk: the site {host}" in shell.run("orchestr8 status").stderr
+
+    def repair(command: str) -> None:
+        shell(f"orchestr8 {command}; orchestr8 wait app/kiosk -n kiosk --for condition=Ready --timeout 120s")
+
+    shell.write_application("v1")
+    serve = shell.directory / "serve"
+    serve.write_text(serve.read_text().replace("sleep 0.05;", "while [ -e /tmp/hang ]; do sleep 1; done;"))
+    shell(f"orchestr8 deploy . -n kiosk --host {host}")
+    (secret,) = shell("orchestr8 get ingress kiosk -n kiosk -o jsonpath='{.spec.tls[*].secretName}'").split()
+    shell("orchestr8 exec app/kiosk -n kiosk -- touch /tmp/hang")
+    wait_until_down("does not respond within 10 s")
+    repair("exec app/kiosk -n kiosk -- rm /tmp/hang")
+    counted = json.loads(shell("orchestr8 get --raw /orchestr8/v1/traffic/kiosk"))["items"]
+    assert sum(each["total"]["requests"] for each in counted) <= 1, "only `deploy` itself has visited the site"
+
+    other = certificate("other.example.org")
+    patch = {"metadata": {"annotations": None}, "stringData": {"tls.crt": other.chain, "tls.key": other.key}}
+    shell(f"orchestr8 patch secret {secret} -n kiosk --type merge -p '{json.dumps(patch)}'")
+    wait_until_down("has a certificate for another host name")
+    repair(f"delete secret {secret} -n kiosk")
+    shell("orchestr8 delete app kiosk -n kiosk")
