@@ -1,7 +1,7 @@
 """Measure the CPU time of checking 100 sites: ``sudo .venv/bin/python -m tests.bench.site_checks [--minutes N]``.
 
-One host runs the same pods first with one site, and then with 100 more. The figure is the difference for the master, the
-worker and the proxy together. It includes the proxy's cost of having more sites, but not the applications' responses.
+One host runs the same pods first with one site, and then with 100 more. The figure is the difference for the master,
+the worker and the proxy. It includes the proxy's cost of having more sites, but not the applications' responses.
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ from __future__ import annotations
 import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -25,9 +26,11 @@ from orchestr8.applications.boundary import application_of
 from orchestr8.applications.site_check import ProxyResult
 from orchestr8.applications.site_health import CheckRecord, RequestRecord, RequestSample
 from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.applications.health import served_hosts
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.ingress.site_probe import check_site, serving_proxies
 from orchestr8.master.ingress.traffic.recent import RecentRequests
@@ -42,7 +45,7 @@ _TICK_SECONDS = site_health.RECHECK_SECONDS
 _TRAFFIC_TICKS = 3  # unless a site's requests are failing
 _CHECKS_MAX, _CHECKS_PER_NAMESPACE = 64, 40  # at a time, so that sites which hang leave streams for everything else
 _HOSTS_PER_APPLICATION, _PROXIES_TRIED = 20, 3
-_SITE_KINDS = frozenset({STORED_KIND, OPERATION_KIND, "Ingress"})
+_SITE_KINDS = frozenset({STORED_KIND, OPERATION_KIND, *summaries.KINDS})
 _SiteKey = tuple[str, str]  # the namespace and the host
 
 
@@ -84,11 +87,11 @@ def _unserved_outages(view: View) -> set[_SiteKey]:
 def _find_sites(view: View) -> dict[_SiteKey, _Site]:
     apps = {(each.obj.metadata.namespace, each.obj.metadata.name): each for each in all_applications(view)}
     outages, sites = _outages(view), dict[_SiteKey, _Site]()
-    for ingress, hosts in view.derived(frozenset({"Ingress"}), _hosts_by_ingress):
+    for ingress, hosts in view.derived(summaries.KINDS, _hosts_by_ingress):
         namespace = ingress.metadata.namespace
         app = apps.get((namespace, application_of(ingress.metadata.labels)))
         for number, host in enumerate(hosts):
-            has_outage, has_tls = (namespace, host) in outages, any(host in each.hosts for each in ingress.spec.tls)
+            has_outage, has_tls = (namespace, host) in outages, _has_tls(ingress, host)
             if app is not None and number < _HOSTS_PER_APPLICATION:
                 meta, status = app.obj.metadata, app.status
                 failures = tuple(each for each in status.site_failures if each.host == host)
@@ -100,7 +103,13 @@ def _find_sites(view: View) -> dict[_SiteKey, _Site]:
 
 
 def _hosts_by_ingress(view: View) -> list[tuple[Ingress, tuple[str, ...]]]:
-    return [(each, served_hosts(each)) for each in view.list(Ingress)]
+    """Our proxies know nothing about the sites of another ingress controller."""
+    return [(each.ingress, served_hosts(each.ingress)) for each in summaries.served(view)]
+
+
+def _has_tls(ingress: Ingress, host: str) -> bool:
+    names = {host, f"*.{host.partition('.')[2]}"}
+    return any(not each.hosts or not names.isdisjoint(each.hosts) for each in ingress.spec.tls)
 
 
 class _Watch:
@@ -174,6 +183,7 @@ class _SiteChecker:
     async def _check(self, key: _SiteKey, watch: _Watch) -> None:
         with ErrorBoundary("the check of a site", site="/".join(key)):
             site, started = watch.site, trio.current_time()
+            watch.checks.due_at = started + site_health.CHECK_SECONDS  # in case of an unexpected error
             results = await self._request(key, watch)
             found = site_health.failure_of(key[1], results)
             is_excused = not (site.is_judged and watch.site.is_judged) and not watch.checks.failure
@@ -185,7 +195,8 @@ class _SiteChecker:
                 watch.checks.add(found, started, trio.current_time(), patience)
             watch.proxy_turn += not watch.checks.is_suspect
             if site.has_outage and results and found is None:
-                await end_outage(self._deps, *key)
+                with suppress(Orchestr8Error):  # the next check tries again
+                    await end_outage(self._deps, *key)
             await self._store(key, watch)
         watch.is_checking = False
 
@@ -219,7 +230,8 @@ class _SiteChecker:
 
     async def _store(self, key: _SiteKey, watch: _Watch) -> None:
         if watch.site.application and watch.failures != watch.site.failures:
-            await propose_steps(self._deps, partial(_failure_step, key, watch))
+            with suppress(Orchestr8Error):  # the difference remains, so the next reading tries again
+                await propose_steps(self._deps, partial(_failure_step, key, watch))
 
 
 def _failure_step(key: _SiteKey, watch: _Watch, view: View) -> TransactionStep | None:

@@ -21,7 +21,8 @@ Each run checks these properties:
    discard only earlier writes that its backup lacks, or that came after the time that it states.
 2. No request fails, and no release command loses its database, except in the cases below.
 3. Every reported success is true. At the end, `status` has a failure if and only if a site does not answer, and
-   `get apps` calls exactly the answering sites healthy.
+   `get apps` calls exactly the answering sites healthy. At any time, no site is Healthy after 90 s of failures, or Down
+   after 30 s without one.
 4. Every command ends, and every site answers. No operation, lock, hold, cordon, stopped workload or unready pod
    remains.
 5. A version that the owner has rolled back does not return with a change of an option.
@@ -33,6 +34,7 @@ Requests may fail for these reasons, until the first response after the stated e
 - A killed leader or a power cut. Sites: all. End: the host is back, and the running operations have ended.
 - A version that crashes, hangs or responds with 500. Sites: its own, once it has started. End: its release has ended,
   or the owner has deployed again if that release had no pods to try.
+- A malfunction of running pods. Sites: their own. End: it is repaired.
 - A breaking migration, or a restore of the database. Sites: those that lack their column, and only for that reason.
   End: the owner has deployed again at the end.
 - Scaling to zero, or deleting the application. Sites: its own, or those of the database. End: it is back.

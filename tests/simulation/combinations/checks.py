@@ -26,7 +26,7 @@ from tests.simulation.combinations.sites import Site
 _RECOVERY_SECONDS = 120
 _CLEANUP_SECONDS = 240  # an interrupted trial restore takes up to two minutes to start again
 _GREEN_SECONDS = 60
-_RED_SECONDS = 240  # an error rate counts as high after three minutes
+_RED_SECONDS = 90
 
 
 async def check_end(owner: Owner) -> None:

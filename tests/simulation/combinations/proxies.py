@@ -82,7 +82,8 @@ class Proxies:
         if rule.redirect is not None:
             return f"{rule.redirect.status}, redirected"
         outcome = await self._forward(proxy, backend := rule.backends[0], write)
-        self._count(proxy, host, backend, outcome)
+        if not token or token != self._served_routes(proxy).check_token:
+            self._count(proxy, host, backend, outcome)
         self._log(proxy, host, backend, outcome, token)
         return outcome
 

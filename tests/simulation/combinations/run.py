@@ -23,6 +23,7 @@ from tests.simulation import steady
 from tests.simulation.cluster.world import SimWorker
 from tests.simulation.combinations import checks, descriptions, rehearsals, request_log  # noqa: F401 - they add actions
 from tests.simulation.combinations.actions import ACTIONS, APPS
+from tests.simulation.combinations.health import watch_health
 from tests.simulation.combinations.owner import Finding, Owner
 from tests.simulation.combinations.programs import BLOG, BLOG_DATABASE, DATABASE, WRONG_SCHEMA
 from tests.simulation.combinations.scenario import Scenario, Setup, Step
@@ -138,8 +139,11 @@ async def _life(scenario: Scenario, home: Path, stops_at: Callable[[Finding], bo
         owner.cluster.storage.slow_down(scenario.copy_seconds)
         with trio.CancelScope() as scope, owner.excusing(functools.partial(_is_own_schema_mistake, owner)):
             owner.on_finding = lambda finding: scope.cancel() if stops_at(finding) else None
-            if await _perform(owner, scenario):
-                await checks.check_end(owner)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(watch_health, owner)
+                if await _perform(owner, scenario):
+                    await checks.check_end(owner)
+                nursery.cancel_scope.cancel()
         return Outcome(scenario, list(owner.findings.values()), owner.world.story, owner.world.happened)
 
 

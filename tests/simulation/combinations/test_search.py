@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.applications.boundary import Boundaries
 from orchestr8.applications.clone_selection import CopiedPart
+from orchestr8.master.applications.health import HealthJudge
 from orchestr8.master.past.scope import SharedParts
 from tests.simulation.combinations import sites
 from tests.simulation.combinations.actions import ACTIONS, Action
@@ -42,6 +43,14 @@ def test_checks_notice_damage(monkeypatch):
         "untrue success: cordon",
         "left behind: a cordoned node",
     }
+
+
+@pytest.mark.parametrize("how", ["fails", "hangs"])
+def test_checks_notice_a_health_that_ignores_the_sites(monkeypatch, how):
+    scenario = Scenario.parse(f"seed=1 copy=2; 0s malfunction wiki {how}")
+    assert not run(scenario).findings
+    monkeypatch.setattr(HealthJudge, "_site_findings", lambda _: ())
+    assert [each.kind for each in run(scenario).findings] == ["untrue status: Healthy, but the site fails"]
 
 
 def test_checks_notice_a_change_of_a_neighbour(monkeypatch):

@@ -20,6 +20,7 @@ from tests.simulation.combinations.programs import BUG, DATABASE
 from tests.simulation.combinations.run import owned_cluster
 from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.combinations.sites import Site, volume_of
+from tests.support.problems.advice import fixes
 
 SHOP, WIKI = Site("shop", "default", has_volume=True), Site("wiki", "default", has_volume=False)
 BREAK_SECONDS, REPAIR_SECONDS = 90, 30
@@ -141,6 +142,7 @@ async def test_real_requests_that_fail_count_although_the_front_page_answers(tmp
             await trio.sleep(70)
 
 
+@fixes("DatabaseMissing")
 async def test_a_stopped_or_deleted_database_is_the_cause(tmp_path, autojump_clock):
     async with two_sites(tmp_path) as sites:
         await sites.cluster.run("scale deploy/db --replicas 0")

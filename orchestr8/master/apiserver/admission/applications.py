@@ -72,7 +72,7 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     check_may_release(view, context.identity, namespace, stored.spec if stored else ApplicationSpec(), spec, dropped)
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
     owner = new_owner(context.identity, view, context.now)
-    return with_writer(view, Application.of(obj), owner, fields, is_revert=is_revert).obj
+    return with_writer(view, Application.of(obj), owner, fields, is_revert=is_revert).with_readiness(context.now).obj
 
 
 def _own_fields(request: AdmissionRequest, stored: Application, spec: ApplicationSpec) -> set[FieldPath]:

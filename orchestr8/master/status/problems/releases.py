@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 
+from orchestr8.api.application import SITE_DOWN
 from orchestr8.api.operation import SiteOutage, operation_command
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
@@ -38,7 +39,7 @@ def down_sites(view: View, now: dt.datetime) -> Iterator[Problem]:
     for each in operations_in(view):
         for outage in each.status.outages:
             yield Problem(
-                reason="SiteDown",
+                reason=SITE_DOWN,
                 cause=f"the site {outage.host} is down: {outage.cause} after operation {each.name}",
                 hurts=affected_object("Ingress", each.namespace, outage.ingress),
                 remedy=outage.remedy,

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import orchestr8
 from orchestr8.api import kinds
+from orchestr8.api.application import UNHEALTHY_REASONS
 
 PACKAGE = Path(orchestr8.__file__).parent
 TESTS = Path(__file__).parents[4]
@@ -33,6 +34,8 @@ NO_COMMAND = {
         CrashLoopBackOff Error Failed Unhealthy ReadinessGatesNotReady CreateContainerError RunContainerError
         FailedCreate NotServed SourceFailed AuthServiceFailing HighErrorRate ReleaseFailed UpdateFailed
         RehearsalFailed""",
+    "it repeats the problem of a pod or claim, with its remedy": "PodsUnavailable DatabaseUnavailable ClaimMissing",
+    "the user must supply a certificate, or give up their own": "CertificateInvalid",
     "the user must choose between adding capacity and asking for less": """
         Unschedulable ClaimWaits MemoryPressure PIDPressure RuntimeSlow SlowDisk TooMuch NoRelay""",
     "the user must comply with a webhook or policy, or repair it": "FailedDelete FailedReconcile",
@@ -41,7 +44,7 @@ NO_COMMAND = {
     "the user must choose between changing the pod and changing the node": "VolumeFailoverBlocked",
     "the restore point is gone, and the user must choose the size for the next migration": "RestorePointDeleted",
     "only the user can decide what to delete": """
-        LowOnSpace DiskNotWritable DiskFilling DiskPressure StoreFull NamespaceFillsStore""",
+        LowOnSpace DiskNotWritable DiskFilling DiskPressure StoreFull NamespaceFillsStore VolumeFull""",
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """
         NotificationsFail BackupNotCopied ImageNotChecked ProxyRefusedConfiguration PublicNodeUnreachable
@@ -83,7 +86,8 @@ def reasons_with_a_test() -> Iterator[str]:
 
 
 def test_every_reason_has_a_test_of_its_advice_or_an_explanation():
-    reported = {*reported_reasons(), *FROM_ELSEWHERE.split()} - {*NOT_REASONS.split(), *(e.name for e in kinds.KINDS)}
+    reported = {*reported_reasons(), *FROM_ELSEWHERE.split(), *UNHEALTHY_REASONS}
+    reported -= {*NOT_REASONS.split(), *(e.name for e in kinds.KINDS)}
     explained = set(" ".join((*NO_COMMAND.values(), *NOT_RUN.values())).split())
     tested = set(reasons_with_a_test())
     assert not tested & explained
