@@ -14,8 +14,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
-from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.operation import NEEDS, REHEARSAL_IMPOSSIBLE, RELEASE, ReleaseParameters
+from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.followed_images import major_tag_pattern, own_labels, pinned_images, with_newest, with_seen
@@ -26,28 +25,25 @@ from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRe
 from orchestr8.applications.update_labels import update_mode
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_loaded_image
-from orchestr8.master.drain.window import maintenance_settings, open_since
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.runner import StartedJob
-from orchestr8.master.state.application_members import ApplicationMembers, find_application
+from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.state.object_state import is_active, pods_of
+from orchestr8.master.status.update_waits import impossible_update, update_waits
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
 from orchestr8.store.view import View
-from orchestr8.util.clock import past_time, to_seconds
+from orchestr8.util.clock import to_seconds
 from orchestr8.util.retries import Backoff
 
 _TICK_SECONDS = 30
-_OPERATIONS_MAX = 4  # unfinished ones in the namespace, of which a popular tag could otherwise start hundreds
 _LOOKUP_SECONDS = 100
 _PUBLIC_SECONDS_MIN = 60
-_RETRY_SECONDS = 6 * 3_600
 _AFTER_ERRORS = Backoff(60.0, 3_600.0)
 
 
@@ -93,27 +89,13 @@ def _followed_tags(seen: ObservedApplication) -> dict[str, list[_UsedTag]]:
     return {name: users for mode in ("monitor", "release") for (own, name), users in tags.items() if own == mode}
 
 
-def _is_busy(view: View, meta: ObjectMeta) -> bool:
-    """Return whether an operation concerns the application. Updates also leave room for the operations of users."""
-    operations = unfinished_requests(view, meta.namespace)
-    members = ApplicationMembers(view, meta.namespace, meta.name).boundary.members
-    names = {meta.name, *(each.name for each in members)}
-    return len(operations) >= _OPERATIONS_MAX or any(
-        each.spec.target.rpartition("/")[2] in names
-        or any((use.kind, use.name) in members and use.access != NEEDS for use in each.status.uses or ())
-        for each in operations
-    )
-
-
 class ImageFollower:
     """The job for one application. It writes only when a registry's answer changes, so a new leader polls at once."""
 
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps = deps
         self._meta = app.obj.metadata
-        self._options = app.spec.updates
         self._every_seconds = app.spec.updates.every_seconds or 0
-        self._retry_at = 0.0
         self._answers: dict[str, tuple[float, int, TagAnswer]] = {}  # with their expiry and the failures in a row
 
     async def run(self, _: StartedJob) -> None:
@@ -131,10 +113,7 @@ class ImageFollower:
         users = _followed_tags(seen)
         tags = {name: each[0] for name, each in users.items()}
         known = {each.name: each for each in app.status.images}
-        last = seen.releases[-1] if seen.releases else None
-        self._retry_at = 0.0
-        if last and last.status.error and last.status.error.reason == REHEARSAL_IMPOSSIBLE:  # no fault of the digests
-            self._retry_at = past_time(last.status.updated_at, deps.clock.now()).timestamp() + _RETRY_SECONDS
+        if last := impossible_update(seen.view, self._meta):
             for name, image in reveal(seen.view, last.spec.parameters["request"], ReleaseRequest).images.items():
                 tried = known.get(name, FollowedImage(name))
                 known[name] = replace(tried, seen=tuple(each for each in tried.seen if each not in image))
@@ -195,14 +174,13 @@ class ImageFollower:
             return TagAnswer(name=name, error=f"node {node} does not respond")
 
     def _is_due(self, image: FollowedImage) -> bool:
-        view = self._deps.store.view()
-        clock = self._deps.clock
-        min_age = self._options.min_age_seconds
-        if image.since is None or image.error or image.is_monitored or _is_busy(view, self._meta):
+        view, clock = self._deps.store.view(), self._deps.clock
+        app = find_application(view, self._meta.namespace, self._meta.name)
+        if app is None or image.since is None or image.is_monitored:
             return False
-        is_open = not maintenance_settings(view).window or open_since(view, clock.now()) is not None
-        has_aged = not min_age or (clock.settled_now(image.since) - image.since).total_seconds() >= min_age
-        return is_open and has_aged and clock.now().timestamp() >= self._retry_at
+        return not update_waits(
+            view, app, image, clock.now(), (clock.settled_now(image.since) - image.since).total_seconds()
+        )
 
     def _find_user(self, app: Application) -> Identity | None:
         view = self._deps.store.view()

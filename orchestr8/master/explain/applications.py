@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.application import DEGRADED, DOWN, SITE_DOWN, STARTING
+from orchestr8.api.application import DEGRADED, DOWN, SITE_DOWN, STARTING, STOPPED, Application, FollowedImage
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object
@@ -25,12 +25,14 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.state.application_members import find_application, used_databases
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
 from orchestr8.master.status.problems.owners import owner_chain
 from orchestr8.master.status.problems.releases import STOPPED_BY_RELEASE, stopped_applications
+from orchestr8.master.status.update_waits import update_waits
 from orchestr8.master.storage.health.deleted_claims import CLAIM_DELETED, CLAIM_TERMINATING
 from orchestr8.master.storage.health.failover import FAILOVER_REASONS, protected_claims
 from orchestr8.master.storage.health.replication import pod_replication_warnings
@@ -72,10 +74,7 @@ def explain_application(
         reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED, STARTING) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
         for image in (each for each in app.status.images if each.waiting and app.spec.updates.every_seconds):
-            state = "is waiting for its minimum age, the maintenance window or another operation"
-            if image.is_monitored:
-                state = "is available, but a monitor-only label keeps it from being released"
-            found.lines.append(f"An update of {image.name} {state}.")
+            found.lines.append(f"An update of {image.name} {_describe_update(view, app, image, now)}.")
     for part in (parts := [obj] if members is None else members):
         found.subjects.add(_subject(part))
         if isinstance(part, Ingress):
@@ -108,6 +107,17 @@ def explain_application(
         "state": state,
         "problems": [problem_json(id_, each) for id_, each in shown.items()],
     }
+
+
+def _describe_update(view: View, app: Application, image: FollowedImage, now: dt.datetime) -> str:
+    if image.is_monitored:
+        return "is available, but a monitor-only label keeps it from being released"
+    waits = update_waits(view, app, image, now, (now - (image.since or now)).total_seconds())
+    if app.status.health == STOPPED:
+        waits.append("a running pod")
+    if (updater := find_updater(view, app)) and updater.is_login_expired(now):
+        waits.append("the next login of the user who last deployed or edited the application")
+    return f"is waiting for {', and for '.join(waits)}" if waits else "is due, and starts with the next check"
 
 
 def ingresses_of(view: View, namespace: str, workloads: Iterable[Object]) -> list[Ingress]:

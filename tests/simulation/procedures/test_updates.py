@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 import trio
 from msgspec.structs import replace
@@ -9,6 +11,10 @@ from msgspec.structs import replace
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.projects import CLAIM, CRASH, VOLUMES, deploy
 from tests.simulation.procedures.tags import TAG, finish_update, images, move, updates
+
+
+async def why(cluster):
+    return " ".join((await cluster.run("why app/shop")).split())
 
 
 async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
@@ -19,9 +25,10 @@ async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
         second = move(cluster, 2)
         await trio.sleep(110)
         assert (await cluster.run("get apps")).count("shop:2") == 2 and not updates(cluster)
+        assert re.search(r"is waiting for its minimum age, which it reaches at [-\d: ]+ UTC\.", await why(cluster))
         await cluster.run(f"cluster maintenance set 'daily {(cluster.world.clock.now().hour + 2) % 24:02}:00-23:59'")
         await trio.sleep(130)
-        assert not updates(cluster) and "is waiting for" in await cluster.run("why app/shop")
+        assert not updates(cluster) and "is waiting for the maintenance window (Daily" in await why(cluster)
         await cluster.run("cluster maintenance set 'daily 00:00-23:59'")
         await finish_update(cluster, 1)
         assert images(cluster, "shop") == [second]
