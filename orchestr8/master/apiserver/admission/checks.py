@@ -34,6 +34,7 @@ from orchestr8.master.apiserver.admission.api_address import check_api_address
 from orchestr8.master.apiserver.admission.authentication_settings import check_authentication_change
 from orchestr8.master.apiserver.admission.backup_policies import check_backup_policies
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
+from orchestr8.master.apiserver.admission.cluster_settings import check_proxy_ports
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
 from orchestr8.master.apiserver.admission.host_names import warn_about_foreign_hosts
@@ -338,6 +339,7 @@ CHECKS: tuple[Check, ...] = (
     _check_certificate_request,
     check_trust,
     check_api_address,
+    check_proxy_ports,
     check_authentication_change,
     check_admin_access,
     check_backup_policies,
