@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.operation import RELEASE
+from orchestr8.api.operation import RELEASE, REWIND
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.applications.objects import DATABASE_URL
 from orchestr8.master.access.operation_requests import unfinished_requests
@@ -24,10 +24,10 @@ _SILENT_SECONDS_MIN, _SILENT_SECONDS_MAX = 20.0, 120.0
 
 
 def find_correction(session: ReleaseSession) -> str:
-    """Return the name of a newer release or edit that waits for this one, or ""."""
+    """Return the name of a newer release, rewind or edit that waits for this one, or ""."""
     own = session.run.operation
     for each in unfinished_requests(session.view, own.namespace):
-        is_for_same = each.spec.type == RELEASE and each.spec.target.rpartition("/")[2] == session.name
+        is_for_same = each.spec.type in (RELEASE, REWIND) and each.spec.target.rpartition("/")[2] == session.name
         if is_for_same and each.status.arrival > own.status.arrival and not each.spec.cancel:
             return f"operation {each.name}"
     app = find_application(session.view, own.namespace, session.name)

@@ -27,7 +27,7 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.machinery.deletion import is_finished
 from orchestr8.api.meta import without_finalizer
 from orchestr8.api.operation import FAILED, PENDING, RELEASE, ReleaseParameters
-from orchestr8.applications.edited_fields import FieldPath, with_fields
+from orchestr8.applications.edited_fields import WHOLE_SPEC, FieldPath, with_fields
 from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.release_request import release_target
 from orchestr8.applications.spec import differing_fields, synchronized, with_options
@@ -41,6 +41,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.following import follow_branch, has_foreign_options
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
+from orchestr8.master.applications.recording import conceal_options, with_kept_variables
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.updates import ImageFollower
 from orchestr8.master.operations.objects import predates_restore
@@ -83,6 +84,7 @@ class _ApplicationWrite:
 
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps, self._app = deps, app
+        self._kept_options = ""
         self._namespace, self._name = app.obj.metadata.namespace, app.obj.metadata.name
 
     async def release(self, _: StartedJob) -> None:
@@ -96,6 +98,8 @@ class _ApplicationWrite:
             )
             await self._accept(replace(release, phase=FAILED, message=message), is_held=False)
             return
+        # An edit that is refused below must not lose the user's secret variables, nor hand them to another user.
+        self._kept_options = self._app.status.kept_options if WHOLE_SPEC in (sealed.fields or ()) else ""
         source = seen.source
         is_foreign = source is not None and has_foreign_options(seen.view, source, writer.user)
         if seen.unfinished or (source and is_foreign and seen.awaits_commit and not source.status.error):
@@ -135,9 +139,13 @@ class _ApplicationWrite:
         for each in edit_problems(self._namespace, self._name, spec, live if seen.workloads else None):
             raise BadRequest(f"{each.field}: {each.message}")  # the objects have changed since the admission
         request = edit_request(self._namespace, self._name, spec, live, seen.image)
+        if not seen.workloads:
+            request = with_kept_variables(view, self._app, request)
         if spec.source.git:
             await follow_branch(deps, writer, follow_request(spec, request, await self._build_args(writer, spec, live)))
             return []
+        if not seen.workloads:
+            self._kept_options = conceal_options(view, self._app, request, deps.names.uid())
         parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
         wanted = operation_spec(RELEASE, release_target(request), parameters)
         operation = new_operation(deps, view, writer, self._namespace, wanted).obj
@@ -159,7 +167,7 @@ class _ApplicationWrite:
 
     async def _accept(self, release: ReleaseSummary | None, *steps: TransactionStep, is_held: bool) -> None:
         def accepted(app: Application) -> CustomObject:
-            status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options="")
+            status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options=self._kept_options)
             status = replace(status, current_release=release or status.current_release)
             writer = sealed_writer(view := self._deps.store.view(), app)
             if app.spec.updates.every_seconds and writer and not writer.is_revert:

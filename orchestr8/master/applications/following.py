@@ -20,6 +20,7 @@ from orchestr8.applications.git_release import (
 )
 from orchestr8.applications.objects import ApplicationOrigin, normalize_host
 from orchestr8.applications.origin import check_same_origin, dockerfile_name, repository_name
+from orchestr8.applications.unshown_options import with_secret_variables
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.copy_permissions import check_may_clone
@@ -155,7 +156,10 @@ def _with_earlier(
     if request.location.url != earlier.location.url:
         return request
     if request.release.application.edit:  # an Application has every setting, except arguments from the command line
-        return replace(request, build=with_earlier_values(request.build, earlier.build))
+        app, release = request.release.application, request.release
+        if followed.has_new_options and not is_deployed(view, app.namespace, app.name):  # no Secret has them yet
+            release = with_secret_variables(release, earlier.release)
+        return replace(request, release=release, build=with_earlier_values(request.build, earlier.build))
     has_failed = any(
         each.phase == FAILED and each.generation >= followed.options_generation for each in followed.releases
     )

@@ -12,6 +12,7 @@ from orchestr8.applications.git_release import with_earlier_options, with_earlie
 from orchestr8.applications.origin import is_same_place
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.spec import deployed_source, synchronized, with_options
+from orchestr8.applications.unshown_options import with_secret_variables
 from orchestr8.applications.variables import env_files_annotation
 from orchestr8.errors import Conflict
 from orchestr8.master.access.application_writers import sealed_writer, with_writer
@@ -62,7 +63,7 @@ def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> R
         request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
     app = find_application(view, options.namespace, options.name)
     if not (is_recorded(request) and request.source and app and app.status.kept_options):
-        return request
+        return request  # a form has no source, and sends all options each time
     if (writer := sealed_writer(view, app)) is None or not writer.owner.is_same_user(user.user, view):
         return request
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
@@ -76,6 +77,22 @@ def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> R
         return request
     env = {name: value for name, value in kept.application.env.items() if name not in options.unset_env}
     return with_earlier_options(request, replace(kept, application=replace(kept.application, env=env)))
+
+
+def conceal_options(view: View, app: Application, request: ReleaseRequest, uid: str) -> str:
+    """Return the ``status.kept_options`` for a first release."""
+    plain = replace(request.application, is_image_loaded=False, architecture="", is_env_file_implied=False)
+    first = ReleaseRequest(application=plain, release_command=request.release_command)
+    return conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)
+
+
+def with_kept_variables(view: View, app: Application, edit: ReleaseRequest) -> ReleaseRequest:
+    """Add the secret variables of a failed first release, if the edit's writer has also written the whole spec."""
+    writer = sealed_writer(view, app)
+    if not (app.status.kept_options and writer and WHOLE_SPEC in (writer.fields or ())):
+        return edit
+    uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
+    return with_secret_variables(edit, kept) if uid == app.obj.metadata.uid and not is_project else edit
 
 
 def record_step(
@@ -93,10 +110,8 @@ def record_step(
     if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
         project = request.project.name if request.project else ""
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
-    if not seen.workloads and request.source:  # a form sends all options each time
-        plain = replace(options, is_image_loaded=False, architecture="", is_env_file_implied=False)
-        first = ReleaseRequest(application=plain, release_command=request.release_command)
-        kept = conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)
+    if not seen.workloads:
+        kept = conceal_options(view, app, request, uid)
         annotations = app.obj.metadata.annotations | env_files_annotation(options.env_file_paths)
         app = Application.of(with_metadata(app.obj, annotations=annotations))
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)

@@ -15,6 +15,9 @@ from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.state.application_members import find_application
 from orchestr8.util.listening_sockets import ListeningSocket
 from orchestr8.worker.agent.host.base import ProbeFailed
+from tests.simulation.combinations.images import dockerfile
+from tests.simulation.combinations.owner import Owner
+from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.procedures import projects
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.shop import VOLUME, deploy, running_commands, served, settled_spec
@@ -178,3 +181,42 @@ async def test_missing_database_or_secret_is_refused_unless_the_manifest_has_it(
         assert cluster.pods("shop-") == pods and not any(
             each.status.committed for each in operations_in(cluster.view) if each.status.error
         )
+
+
+async def test_proxies_cannot_get_a_port_that_is_in_use(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for field, port in (("httpPort", 443), ("httpsPort", 6443), ("httpPort", 22), ("httpPort", 8080)):
+            change = json.dumps({"spec": {"ingress": {field: port}}})
+            result = await cluster.attempt(f"patch clustersettings cluster --type merge -p '{change}'")
+            assert (f"spec.ingress.{field}" in result.output) == bool(result.exit_code) == (port != 8080)
+
+
+@pytest.mark.parametrize("editor", ["", "--as ann --as-group system:masters"])
+async def test_edits_keep_only_their_own_user_s_secret_variables_of_a_failed_first_release(
+    tmp_path, autojump_clock, editor
+):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        (env_file := tmp_path / ".env").write_text("TOKEN=hidden\n")
+        await cluster.fail(deploy(cluster, "v1", f"--env-file {env_file} --release-command 'exit 1'"))
+        for version, command in (("v2", "exit 2"), ("v3", "echo [$TOKEN$VERSION]")):
+            source = {"image": cluster.push(f"registry.test/shop:{version}")}
+            await cluster.run(f"{patch(source=source, releaseCommand=command)} {editor}")
+            await trio.sleep(20)
+        await settled_spec(cluster)
+        assert ("[]" if editor else "[hiddenv1]") in (await cluster.attempt("rollout follow app/shop")).output
+
+
+async def test_edit_keeps_the_secret_variables_of_a_branch_that_was_never_released(tmp_path, autojump_clock):
+    owners = []
+
+    def prepare(cluster, monkeypatch):
+        owners.append(Owner(cluster, Scenario(1, 1, ()), tmp_path, monkeypatch))
+
+    async with simulated_cluster(tmp_path, masters=1, prepare=prepare) as cluster:
+        (env_file := tmp_path / ".env").write_text("TOKEN=hidden\n")
+        version = owners[0].images.new_version("shop")
+        url = owners[0].images.commit(version, {"Dockerfile": dockerfile(version)})
+        await cluster.fail(f"deploy {url} --env-file {env_file} --release-command wrong --timeout 20s", 7)
+        await cluster.run(patch(releaseCommand=None))
+        await settled_spec(cluster)
+        assert [each.spec.env["TOKEN"] for each in owners[0].programs.listeners()] == ["hidden"]

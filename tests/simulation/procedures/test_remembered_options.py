@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
+from unittest.mock import AsyncMock
 
 import pytest
 
 from orchestr8.applications.clone import CLONE_OF
 from orchestr8.cli.applications.builds.request import BuiltImage
 from orchestr8.cli.applications.deploy import application
+from orchestr8.errors import BadRequest
+from orchestr8.worker.agent.node.builds.service import BuildService
+from tests.simulation.combinations.images import PORT, dockerfile
+from tests.simulation.combinations.owner import Owner
+from tests.simulation.combinations.scenario import Scenario
 from tests.simulation.procedures.harness import simulated_cluster
 
 IMAGE = "localhost/built:1"
@@ -72,3 +78,24 @@ async def test_application_is_chosen_only_if_there_is_no_doubt(tmp_path, autojum
         for options in ("", "-n default", ""):
             await cluster.run(f"{deploy} {options}")
         assert [namespace for namespace, _ in builds] == ["test", "live", "live", "default", "default"]
+
+
+async def test_port_comes_from_the_image_after_a_failed_first_build(tmp_path, autojump_clock):
+    owners = []
+
+    def prepare(cluster, monkeypatch):
+        owners.append(Owner(cluster, Scenario(1, 1, ()), tmp_path, monkeypatch))
+
+    async with simulated_cluster(tmp_path, masters=1, prepare=prepare) as cluster:
+        images = owners[0].images
+        version = images.new_version("shop")
+        directory = images.check_out(version, {"Dockerfile": dockerfile(version), ".env": "TOKEN=hidden"})
+        deploy = f"deploy {directory} --name shop"
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(BuildService, "_build", AsyncMock(side_effect=BadRequest("no such package")))
+            failed = (await cluster.attempt(f"{deploy} --health-path / --env-file {directory}/.env")).output
+        assert "no such package" in failed and "keeps these options" in failed
+        await cluster.run(deploy)
+        (container,) = cluster.pods("shop-")[0].spec.containers
+        assert (container.ports[0].container_port, container.readiness_probe.http_get.path) == (PORT, "/")
+        assert owners[0].programs.listeners()[0].spec.env["TOKEN"] == "hidden"
