@@ -35,6 +35,9 @@ def pod_summary(pod: Pod) -> PodSummary:
         )
     else:
         reason = initializing
+    readiness = find_condition(pod, "Ready")
+    if readiness is not None and readiness.reason == "NodeNotReady" and not pod.has_finished:
+        reason, ready = "Unknown", 0  # Kubernetes would repeat the node's last report
     if pod.metadata.deletion_timestamp is not None:
         if pod.status.reason == "NodeLost":
             reason = "Unknown"

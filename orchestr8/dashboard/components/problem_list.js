@@ -2,6 +2,7 @@
 
 import { action, age, api, command, fill, h, href, kindOf, objectLink, status } from "../lib/ui.js";
 
+export const OUT_OF_CONTACT = "No contact with the cluster, so its health is unknown";
 const BACKUPS = "/orchestr8/v1/backups";
 const AFFECTED_SHOWN = 12;
 const EFFECTS_SHOWN = 4;

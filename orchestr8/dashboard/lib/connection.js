@@ -4,7 +4,7 @@ import { listen } from "./stream.js";
 import { duration, setServerTime } from "./time.js";
 
 const STALE_SECONDS = 5;
-const watchers = [];
+const watchers = new Set();
 /** @type {ApiObject | null} The master's latest heartbeat. */
 let pulse = null;
 let isBroken = false;
@@ -27,7 +27,23 @@ setInterval(notifyWatchers, 1_000);
 
 /** Calls `watcher(state)` every second, and whenever the state may have changed. */
 export function watchConnection(watcher) {
-  watchers.push(watcher);
+  watchers.add(watcher);
+}
+
+/** Returns whether the master has stopped responding, so that the absence of problems means nothing. */
+export const isOutOfContact = () => ["reconnecting", "stale"].includes(connectionState().name);
+
+/** Calls `draw` whenever the contact is lost or regained, until `signal` aborts. */
+export function watchContact(signal, draw) {
+  let was = isOutOfContact();
+  const watcher = () => {
+    if (was === isOutOfContact()) return;
+    was = !was;
+    draw();
+  };
+  if (signal.aborted) return;
+  watchers.add(watcher);
+  signal.addEventListener("abort", () => watchers.delete(watcher));
 }
 
 export function isPaused() {

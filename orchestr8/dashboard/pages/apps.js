@@ -2,9 +2,10 @@
 
 import { APPLICATION, healthOf, lastBackupOf, urlLink } from "../components/application/summary.js";
 import { imageTag, muted, nameColumns, scopeOption, stateColumn } from "../components/object_parts.js";
-import { groupByCause, problemList, problemsIn } from "../components/problem_list.js";
+import { groupByCause, OUT_OF_CONTACT, problemList, problemsIn } from "../components/problem_list.js";
 import { rollBackRemedy } from "../components/rollback_remedy.js";
 import { failingFirst } from "../components/workload_state.js";
+import { isOutOfContact, watchContact } from "../lib/connection.js";
 import { action, command, fill, go, h, href, notice, path, status, table } from "../lib/ui.js";
 
 const MAX_CARDS = 3; // more would push the applications off the screen
@@ -23,13 +24,19 @@ export default async function (page) {
 async function worstProblems(page) {
   const box = h("section", { class: "stack", "aria-label": "Problems" });
   const cards = problemList([], rollBackRemedy);
-  await page.problems(({ problems }) => {
-    const groups = groupByCause(problemsIn(page.namespace, problems));
+  let groups = [];
+  function draw() {
     const none = status("ok", page.namespace ? `No problems in ${page.namespace}` : "No problems");
     const all = h("a", { href: href("problems") }, `Show all problems (${groups.length - MAX_CARDS} more)`);
     cards.show(groups.slice(0, MAX_CARDS).flat());
-    fill(box, groups.length ? cards : h("p", none), groups.length > MAX_CARDS && h("p", all));
+    const lost = isOutOfContact() && h("p", status("bad", OUT_OF_CONTACT));
+    fill(box, lost, groups.length ? cards : !lost && h("p", none), groups.length > MAX_CARDS && h("p", all));
+  }
+  await page.problems(({ problems }) => {
+    groups = groupByCause(problemsIn(page.namespace, problems));
+    draw();
   });
+  watchContact(page.signal, draw);
   return box;
 }
 

@@ -1,7 +1,8 @@
 // The Problems page: the cluster's summary and all of its problems.
 
-import { groupByCause, hasFailingPods, problemList, problemsIn } from "../components/problem_list.js";
+import { groupByCause, hasFailingPods, OUT_OF_CONTACT, problemList, problemsIn } from "../components/problem_list.js";
 import { rollBackRemedy } from "../components/rollback_remedy.js";
+import { isOutOfContact, watchContact } from "../lib/connection.js";
 import { duration, fill, h, href, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
@@ -29,13 +30,14 @@ export default async function (page) {
       problems.length > own.length && `${problems.length - own.length} more in other namespaces.`,
       total > problems.length && `${total - problems.length} more are listed by orchestr8 doctor --json`,
     ].filter(Boolean);
-    tiles.hidden = !summary;
+    tiles.hidden = !summary || isOutOfContact();
     search.hidden = !own.length;
     fill(tiles, summary && tilesOf(summary, problems));
     cards.show(found.slice(0, MAX_CARDS).flat());
     fill(
       list,
-      own.length ? cards : noProblems(summary, page.namespace),
+      isOutOfContact() && h("section", { class: "card" }, h("h2", status("bad", OUT_OF_CONTACT))),
+      own.length ? cards : !isOutOfContact() && noProblems(summary, page.namespace),
       notes.map((note) => h("p", { class: "muted" }, note)),
     );
   }
@@ -45,6 +47,7 @@ export default async function (page) {
     report = newest;
     draw();
   });
+  watchContact(page.signal, draw);
   return [tiles, list];
 }
 

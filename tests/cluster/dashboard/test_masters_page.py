@@ -80,7 +80,12 @@ def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, sho
     expect(header).to_have_text("live")
     page.locator("#elsewhere button").first.wait_for(state="attached")
 
+    others[0].go("problems")
+    expect(others[0].page.locator(".all-well, .problem").first).to_be_visible()
+
     cluster.kill("m1", "master")
+    expect(others[0].page.locator("main")).to_contain_text("No contact with the cluster, so its health is unknown")
+    expect(others[0].page.locator("main")).not_to_contain_text("No problems")
     expect(header).to_contain_text(re.compile(r"reconnecting, as of \d+ s ago"))
     expect(button).to_be_disabled()
     page.get_by_role("navigation").get_by_text("More").click()

@@ -194,6 +194,9 @@ async def test_a_dead_host_is_the_cause_and_its_pods_do_not_count_as_running(tmp
         cluster, node = sites.cluster, sites.owner.node("db")
         await sites.owner.world.workers[node].lose_power()
         await sites.becomes("Down", "DatabaseUnavailable", f"node {node}")
+        listed = json.loads(await cluster.run("get --raw /orchestr8/v1/problems"))["problems"]
+        causes = {each["hurts"]: each["causedBy"] for each in listed}
+        assert causes["application default/shop"] in {each["id"] for each in listed if "Node" in each["reason"]}
         counts = json.loads((await cluster.attempt("status -o json")).stdout)["pods"]
         alive = [e for e in cluster.pods("", None) if e.spec.node_name != node and e.status.phase == "Running"]
         assert counts["Running"] == len(alive) and counts["Unknown"]

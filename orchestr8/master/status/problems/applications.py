@@ -31,7 +31,7 @@ def with_application_health(view: View, problems: Sequence[Problem]) -> list[Pro
     added, serving = [], set()
     for app in all_applications(view):
         if app.status.health in (HEALTHY, STARTING):
-            serving |= _workloads(app)
+            serving |= workloads_of(app)
         elif (problem := _health_problem(app)) and not _is_listed(
             app, problem, by_namespace[problem.subject.namespace]
         ):
@@ -61,10 +61,10 @@ def _is_listed(app: Application, problem: Problem, others: Sequence[Problem]) ->
     """Return whether a problem of the application's own pods or Ingress already says the same."""
     severe = (each for each in others if problem.severity != FAILURE or each.severity == FAILURE)
     if problem.reason == PODS_UNAVAILABLE:
-        return any(each.hurts in _workloads(app) and each.reason != "NewerImage" for each in severe)
+        return any(each.hurts in workloads_of(app) and each.reason != "NewerImage" for each in severe)
     return problem.reason == SITE_DOWN and any((e.reason, e.remedy) == (SITE_DOWN, problem.remedy) for e in severe)
 
 
-def _workloads(app: Application) -> set[str]:
+def workloads_of(app: Application) -> set[str]:
     titles = (each.partition("/") for each in app.status.workloads)
     return {affected_object(kind, app.obj.metadata.namespace, name) for kind, _, name in titles}

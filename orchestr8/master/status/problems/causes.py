@@ -11,11 +11,14 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
+from orchestr8.api.application import DATABASE_UNAVAILABLE, PODS_UNAVAILABLE
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, is_mount_pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.master.state.application_members import find_application
+from orchestr8.master.status.problems.applications import is_health_problem, workloads_of
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pods import NODE_NOT_READY
@@ -56,6 +59,11 @@ def link_problems(
     def find_cause(problem: Problem) -> str:
         if problem.reason == _STUCK:
             return without_pods.get(problem.hurts) or blocked_by_claim.get(problem.hurts, "")
+        if is_health_problem(problem):
+            parts = sorted(_needed_workloads(view, problem))
+            on_nodes = (id_ for id_ in absent_nodes.values() if not set(affects[id_]).isdisjoint(parts))
+            causes = (*map(blocked_by_claim.get, parts), *on_nodes, *map(without_pods.get, parts))
+            return next(filter(None, causes), "")
         if problem.reason == "Unschedulable":
             return blocked_by_claim.get(problem.hurts, "")
         needed = _needed_nodes(view, problem, master_addresses)
@@ -66,6 +74,15 @@ def link_problems(
 
 def _stops_pods(problem: Problem) -> bool:
     return problem.reason in WRITE_FAILURE_REASONS or (problem.pods > 0 and problem.reason not in _ADVICE_REASONS)
+
+
+def _needed_workloads(view: View, problem: Problem) -> set[str]:
+    """Return the workloads and databases of an application whose pods are unavailable."""
+    namespace = problem.subject.namespace
+    app = find_application(view, namespace, problem.subject.name)
+    if app is None or problem.reason not in (PODS_UNAVAILABLE, DATABASE_UNAVAILABLE):
+        return set()
+    return workloads_of(app) | {affected_object("Deployment", namespace, each) for each in app.status.databases}
 
 
 def _needed_nodes(view: View, problem: Problem, master_addresses: Mapping[str, str]) -> Iterator[str]:

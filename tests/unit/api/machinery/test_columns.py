@@ -169,6 +169,17 @@ LEAVING = {**MADE, "deletionTimestamp": "2024-05-01T12:00:00Z"}
         ),
         (ONE, {"phase": "Succeeded", "containerStatuses": [status(**ENDED)]}, LEAVING, "0/1", "Completed"),
         (ONE, {"phase": "Running", "reason": "NodeLost"}, LEAVING, "0/1", "Unknown"),
+        (
+            ONE,
+            {
+                "phase": "Running",
+                "conditions": [{"type": "Ready", "status": "False", "reason": "NodeNotReady"}],
+                "containerStatuses": [status(ready=True, **RUNNING)],
+            },
+            MADE,
+            "0/1",
+            "Unknown",
+        ),
     ],
 )
 def test_pod_ready_and_status_columns(
