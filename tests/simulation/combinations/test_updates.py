@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from orchestr8.api.application import FollowedImage
 from orchestr8.api.operation import WATCH
 from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.state.application_members import find_application
+from orchestr8.master.status.update_waits import update_waits
 from tests.simulation.combinations.actions import delete_wiki
 from tests.simulation.combinations.descriptions import deploy
 from tests.simulation.combinations.programs import BUG, OK
@@ -27,6 +30,9 @@ def test_a_watch_yields_to_the_owner_and_undoes_only_a_release_that_adds_errors(
         cluster = owner.cluster
         await count_requests(owner, OK, 66)  # a namespace's first minute is not counted
         assert "undoes this release" in (await cluster.attempt(f"{deploy(owner, 'shop')} --watch 10m")).output
+        app, now = find_application(cluster.view, "default", "shop"), owner.world.clock.now()
+        (wait,) = update_waits(cluster.view, app, FollowedImage("shop"), now, 0)
+        assert wait.startswith("the watch of the previous release")
         await cluster.run("rollout undo deploy/shop")
         await cluster.wait_for("the watch ends", lambda: watches(owner) == ["Succeeded"])
         await cluster.run(deploy(owner, "shop"))
