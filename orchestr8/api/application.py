@@ -74,6 +74,7 @@ class ComposeOptions(_Fields, frozen=True):
     profiles: tuple[str, ...] = ()
     env_files: tuple[str, ...] = ()
     service: str = ""
+    allow: tuple[str, ...] = ()  # what a pushed file may use besides its own objects, such as secret/mail
 
 
 class ApplicationSource(_Fields, frozen=True):

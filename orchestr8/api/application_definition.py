@@ -21,6 +21,7 @@ _DESCRIPTIONS = {
     "spec.source.build": "How to build the image.",
     "spec.source.build.argsSecret": "A Secret whose keys are the build arguments.",
     "spec.source.build.secrets": "Build secrets. For a branch, write id=NAME,secret=SECRET,key=KEY.",
+    "spec.source.compose.allow": "What a pushed Compose file may also use, such as secret/mail or port/8080.",
     "spec.source.compose": "The files and profiles of a Compose project, and the service behind its host names.",
     "spec.hosts": "Host names to serve over HTTPS. The first is the main one.",
     "spec.redirects": "Host names that redirect to the main one.",

@@ -23,13 +23,19 @@ def use_copy_hosts(objects: Sequence[Document], hosts: Mapping[str, str]) -> lis
     templates = [template for each in objects if (template := pod_template(each)) is not None] if hosts else []
     changed = [name for template in templates for name in _rename_in_template(template, hosts)]
     references = {reference for template in templates for reference in variable_references(template)}
+    containers = (each for template in templates for each in template["spec"]["containers"])
+    names = {
+        (reference.get("name"), reference.get("key")): variable["name"]
+        for variable in (each for container in containers for each in container.get("env", ()))
+        for reference in variable.get("valueFrom", {}).values()
+    }
     for each in (each for each in objects if each["kind"] in ("Secret", "ConfigMap")):
         source, data = (each["kind"], each["metadata"]["name"]), each.get("data") or {}
         rename = _renamed_secret if each["kind"] == "Secret" else _renamed
         for key, text in data.items():
             if ((*source, None) in references or (*source, key) in references) and (new := rename(text, hosts)) != text:
                 data[key] = new
-                changed.append(key)
+                changed.append(names.get((source[1], key), key))
     return sorted(set(changed))
 
 

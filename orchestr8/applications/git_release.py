@@ -152,4 +152,4 @@ def check_project_options(app: DeployOptions, build: GitBuild) -> None:
 
 
 def names_project(options: ComposeOptions | None) -> bool:
-    return options is not None and any((*options.files, *options.profiles, options.service))
+    return options is not None and any((*options.files, *options.profiles, *options.allow, options.service))

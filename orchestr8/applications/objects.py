@@ -49,6 +49,7 @@ CALLED_KINDS = {
     "ds": "daemonset",
 }
 COPY_HOST, COPY_URL = "ORCHESTR8_COPY_HOST", "ORCHESTR8_COPY_URL"  # variables that only the pods of a copy have
+PROCFILE_PREFIX = "PROCFILE_"  # starts the variables that hold the commands of a Procfile
 PAGE_PATH = re.compile(r"/[!-~]{0,499}")
 STARTUP_SECONDS = 600
 UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
@@ -79,10 +80,15 @@ class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
 
 
 class SpecEdit(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The changes of an edited Application for which `deploy` has no option. ``cleared`` names emptied fields."""
+    """The changes of an edited Application for which `deploy` has no option.
+
+    ``cleared`` names emptied fields. ``public_env`` has the new variables of the spec, and is None unless a user
+    has edited the spec.
+    """
 
     keeps_image: bool = False
     cleared: tuple[str, ...] = ()
+    public_env: dict[str, str] | None = None
     removed_env: tuple[str, ...] = ()
     removed_secrets: tuple[str, ...] = ()
     volumes: tuple[ApplicationVolume, ...] = ()
@@ -102,6 +108,7 @@ class DeployOptions(
     A pod is ready when ``health_path`` responds successfully, or else when the image's HEALTHCHECK passes, or else
     when its port accepts connections.
 
+    The values of ``env`` are kept in a Secret, unless they come from the Application's spec or a Procfile.
     ``env_secrets`` names Secrets whose keys all become variables. The application also has a Secret of its own:
     ``env_file`` replaces all of its variables, and ``secret_env`` sets some. ``unset_env`` removes variables.
     ``env_file_paths`` are remembered, and ``is_env_file_implied`` means that the client has read those files again.
@@ -142,6 +149,16 @@ class DeployOptions(
     origin: ApplicationOrigin | None = None
     is_name_implied: bool = False  # the name is that of a directory or image, which other applications may share
     edit: SpecEdit | None = None
+
+    @property
+    def hidden_env(self) -> dict[str, str]:
+        """Return the variables of ``env`` whose values viewers must not see."""
+        public = (self.edit and self.edit.public_env) or {}
+        return {
+            name: text
+            for name, text in self.env.items()
+            if text and public.get(name) != text and not name.startswith(PROCFILE_PREFIX)
+        }
 
 
 def application_objects(app: DeployOptions) -> list[Document]:

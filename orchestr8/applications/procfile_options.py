@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.application import WorkerSpec
-from orchestr8.applications.objects import SpecEdit
+from orchestr8.applications.objects import PROCFILE_PREFIX, SpecEdit
 from orchestr8.applications.procfile import read_procfile, shell_script
 from orchestr8.applications.release_request import ReleaseRequest
 
@@ -39,7 +39,7 @@ def procfile_options(text: str, name_worker: Callable[[str], str], running: Iter
     for process in sorted(commands.keys() - {"web", "release"}):
         # Workers inherit the application's variables, so a rollback restores their commands with the image.
         name = name_worker(process)
-        variable = f"PROCFILE_{process.upper().replace('-', '_')}"
+        variable = f"{PROCFILE_PREFIX}{process.upper().replace('-', '_')}"
         env[variable] = shell_script(commands[process])
         command = ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
         if (worker := live.get(name, WorkerSpec(name))).command != command:

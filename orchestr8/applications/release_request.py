@@ -37,6 +37,7 @@ from orchestr8.applications.variables import variable_warnings
 from orchestr8.errors import BadRequest
 
 RELEASE_COMMAND = "orchestr8.io/release-command"  # on a Deployment: the command that each release runs
+RELEASE_WORD = "ORCHESTR8_RELEASE_WORD_"  # starts the variables that hold the words of a hidden command
 CHANGE_CAUSE_CHARS = 200
 PORT_HINT = "specify the application's HTTP port with --port"
 _PLAIN_COMMAND = re.compile(r"(?!(?:cd|eval|exec|exit|export|set|source|\.)(?: |$))[\w./-]+(?: [\w./:@,+=-]+)*")
@@ -158,6 +159,11 @@ def release_command_of(deployment: Document | None) -> str:
     return str(deployment["metadata"].get("annotations", {}).get(RELEASE_COMMAND, "")) if deployment else ""
 
 
+def release_command_words(command: str) -> list[str]:
+    """A plain command needs no shell, which some images lack."""
+    return command.split() if _PLAIN_COMMAND.fullmatch(command) else ["/bin/sh", "-c", command]
+
+
 def command_pod(deployment: Document, name: str) -> Document:
     """Return a pod that runs the release command once, with the Deployment's image, variables and volumes.
 
@@ -167,9 +173,8 @@ def command_pod(deployment: Document, name: str) -> Document:
     container = copy.deepcopy(main_container(deployment))
     for field in ("args", "ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe"):
         container.pop(field, None)
-    # A plain command needs no shell, which some images lack.
-    words = command.split() if _PLAIN_COMMAND.fullmatch(command) else ["/bin/sh", "-c", command]
-    container["command"] = [*map(escape_dollars, words)]
+    is_hidden = command.startswith(f"$({RELEASE_WORD}")
+    container["command"] = command.split() if is_hidden else [*map(escape_dollars, release_command_words(command))]
     spec = {key: value for key, value in template["spec"].items() if key != "readinessGates"}
     metadata = {"name": name, "annotations": template["metadata"].get("annotations", {})}
     if APPLICATION_LABEL not in (labels := template["metadata"]["labels"]):

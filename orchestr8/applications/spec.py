@@ -141,6 +141,8 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
     )
     if spec.source.compose:  # its variables are interpolated, and may be secret
         return spec
+    hidden = app.hidden_env
+    public = {name: value for name, value in app.env.items() if name not in hidden}
     volumes, unset = spec.volumes, {*app.unset_env, *app.secret_env, *app.databases, *app.env}
     ephemeral = volume_paths(spec.ephemeral_paths if app.ephemeral_paths is None else app.ephemeral_paths)
     if new := app.volume:
@@ -153,7 +155,7 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         replicas=spec.replicas if app.replicas is None else app.replicas,
         memory=spec.memory if app.memory is None else app.memory,
         cpu=spec.cpu if app.cpu is None else app.cpu,
-        env={name: value for name, value in spec.env.items() if name not in unset} | app.env,
+        env={name: value for name, value in spec.env.items() if name not in unset} | public,
         env_from=tuple(dict.fromkeys((*spec.env_from, *app.env_secrets))),
         databases={name: value for name, value in spec.databases.items() if name not in unset} | app.databases,
         volumes=tuple(each for each in volumes if posixpath.normpath(each.path) not in ephemeral),
@@ -218,8 +220,10 @@ def _plain_source(source: ApplicationSource) -> ApplicationSource:
     if git and git.every_seconds == EVERY_SECONDS:
         git = replace(git, every_seconds=0)
     if git and compose:  # each commit shows by itself whether it is a project
-        lists = (tuple(filter(None, each)) for each in (compose.files, compose.profiles, compose.env_files))
-        compose = replace(compose, project="", **dict(zip(("files", "profiles", "env_files"), lists, strict=True)))
+        lists = {
+            each: tuple(filter(None, getattr(compose, each))) for each in ("files", "profiles", "env_files", "allow")
+        }
+        compose = replace(compose, project="", **lists)
         compose = None if compose == ComposeOptions() else compose
     return replace(source, git=git, compose=compose, build=None if source.build == BuildOptions() else source.build)
 

@@ -45,9 +45,11 @@ def edit_request(
     has_new_image = bool(new.source.image) and "source" in changed
     secrets = tuple(each for each in old.env_from if each in new.env_from)
     is_reordered = secrets != new.env_from[: len(secrets)]
+    env = {variable: value for variable, value in new.env.items() if old.env.get(variable) != value}
     edit = SpecEdit(
         keeps_image=not has_new_image and "health_path" not in changed,
         cleared=tuple(each for each in changed if not getattr(new, each)),
+        public_env=env,
         removed_env=tuple(sorted({*old.env, *old.databases} - {*new.env, *new.databases})),
         removed_secrets=tuple(each for each in old.env_from if is_reordered or each not in secrets),
         volumes=tuple(_volume(each) for each in new.volumes if each not in old.volumes),
@@ -67,7 +69,7 @@ def edit_request(
         other_hosts=hosts[1:],
         redirected_hosts=new.redirects if hosts else (),
         removed_hosts=tuple(e for e in (*old.hosts, *old.redirects) if hosts and e not in (*hosts, *new.redirects)),
-        env={variable: value for variable, value in new.env.items() if old.env.get(variable) != value},
+        env=env,
         env_secrets=new.env_from if "env_from" in changed else (),
         databases={variable: each for variable, each in new.databases.items() if old.databases.get(variable) != each},
         ephemeral_paths=new.ephemeral_paths if "ephemeral_paths" in changed else None,

@@ -1,6 +1,8 @@
 """Keep an application's secret variables, and restart its pods when a Secret or ConfigMap of variables changes. Pure.
 
 The application's own Secret gets a new name whenever a deployment changes it, so every revision keeps its values.
+The values of `-e` have Secrets of their own, because an env file replaces neither them nor their precedence. Each
+variable refers to the Secret of the deployment that last changed it.
 
 The pod template holds a digest of all values. It is an HMAC whose key is in another Secret, because users who may only
 view the template could otherwise test guesses of a password against it.
@@ -17,10 +19,14 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
+from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.applications.facts import ApplicationFacts
+from orchestr8.applications.names import digest as name_digest
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import (
     APPLICATION_LABEL,
+    DATABASE_URL,
     DeployOptions,
     Document,
     annotations_of,
@@ -29,6 +35,8 @@ from orchestr8.applications.objects import (
 )
 
 OWN_SECRET = "orchestr8.io/own-variables"  # on a pod template: the Secret's name; also a label of such Secrets
+VALUES_INFIX = "-env-values-"  # in the name of a Secret with values of `-e`
+PUBLIC_VARIABLES = "orchestr8.io/public-variables"  # on a pod template: the names that an Application's spec has set
 VARIABLES_DIGEST = "orchestr8.io/variables-digest"  # on a pod template: REVISION:DIGEST
 ENV_FILES = "orchestr8.io/env-files"  # on a Deployment: _EnvFiles as JSON
 _KEY_DIGITS = 56  # of the random digits; the others are for a name
@@ -66,11 +74,22 @@ def env_file_options(paths: tuple[str, ...]) -> str:
     return " ".join(f"--env-file {shlex.quote(each)}" for each in paths)
 
 
+def secret_key(variable: str) -> str:
+    """Return a valid key for a variable's value. The key DATABASE_URL would mark the Secret as a database's."""
+    is_valid = variable != DATABASE_URL and not syntax.data_key(variable)
+    return variable if is_valid else object_name(variable, name_digest(variable))
+
+
+def secret_variable(variable: str, secret: str) -> Document:
+    return {"name": variable, "valueFrom": {"secretKeyRef": {"name": secret, "key": secret_key(variable)}}}
+
+
 def sources_to_read(app: DeployOptions, live: Document | None) -> list[tuple[str, str]]:
     """Return the kind and name of each object that belongs in ``ApplicationFacts.sources`` if it exists."""
     sources = [("Secret", name) for name in (*app.env_secrets, *app.databases.values())]
     sources += [(kind, name) for kind, name, _ in variable_references(live["spec"]["template"])] if live else []
-    return sorted({*sources, ("Secret", _key_name(app))}) if sources or app.env_file or app.secret_env else []
+    has_values = app.env_file or app.secret_env or app.hidden_env
+    return sorted({*sources, ("Secret", _key_name(app))}) if sources or has_values else []
 
 
 def new_secrets(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> list[Document]:
@@ -80,14 +99,24 @@ def new_secrets(app: DeployOptions, live: Document | None, facts: ApplicationFac
         secrets.append(_secret(app, _key_name(app), {"key": _key(app, facts)}, {}))
     if (own := _changed_own_secret(app, live, facts)) and own["data"]:
         secrets.append(own)
+    if _values_secret_name(app, facts) in _value_holders(app, live, facts).values():
+        values = {secret_key(name): text for name, text in app.hidden_env.items()}
+        secrets.append(_secret(app, _values_secret_name(app, facts), values, {OWN_SECRET: "true"}))
     return secrets
 
 
 def update_variables(app: DeployOptions, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
-    """Remove the variables that ``app`` unsets or makes secret, and refer to its own Secret."""
+    """Remove the variables that ``app`` unsets or makes secret, and refer to its own Secrets."""
     template, container = deployment["spec"]["template"], main_container(deployment)
     removed = {*app.unset_env, *app.secret_env} - app.env.keys()
-    lists = {"env": [each for each in container.get("env", ()) if each["name"] not in removed]}
+    hidden = {name: secret_variable(name, secret) for name, secret in _value_holders(app, live, facts).items()}
+    lists = {
+        "env": [hidden.get(each["name"], each) for each in container.get("env", ()) if each["name"] not in removed]
+    }
+    public = {*annotations_of(template).get(PUBLIC_VARIABLES, "").split(), *((app.edit and app.edit.public_env) or ())}
+    plain = (each["name"] for each in lists["env"] if "valueFrom" not in each)
+    if hidden or (app.edit and app.edit.public_env):  # otherwise nothing else may change the template
+        set_annotation(template, PUBLIC_VARIABLES, " ".join(sorted(public.intersection(plain))))
     if own := _changed_own_secret(app, live, facts):
         earlier, name = annotations_of(template).get(OWN_SECRET), own["metadata"]["name"] if own["data"] else ""
         sources, old = list(container.get("envFrom", ())), {"secretRef": {"name": earlier}}
@@ -236,6 +265,23 @@ def _changed_own_secret(app: DeployOptions, live: Document | None, facts: Applic
     secret = _secret(app, f"{app.name}-env-{facts.random[_KEY_DIGITS:]}", values, {OWN_SECRET: "true"})
     secret["data"] = kept | secret["data"]
     return None if secret["data"] == current else secret
+
+
+def _values_secret_name(app: DeployOptions, facts: ApplicationFacts) -> str:
+    return f"{app.name}{VALUES_INFIX}{facts.random[_KEY_DIGITS:]}"
+
+
+def _value_holders(app: DeployOptions, live: Document | None, facts: ApplicationFacts) -> dict[str, str]:
+    """Return the name of the Secret for each hidden variable: its present one, unless the value has changed."""
+    wanted = _encoded(app.hidden_env)
+    holders = dict.fromkeys(wanted, _values_secret_name(app, facts))
+    for each in main_container(live).get("env", ()) if live else ():
+        name, secret = each["name"], each.get("valueFrom", {}).get("secretKeyRef", {}).get("name", "")
+        is_own = secret.startswith(app.name + VALUES_INFIX) and each == secret_variable(name, secret)
+        data = (facts.source("Secret", secret) or {}).get("data") or {}
+        if is_own and name in wanted and data.get(secret_key(name)) == wanted[name]:
+            holders[name] = secret
+    return holders
 
 
 def _own_data(live: Document | None, facts: ApplicationFacts) -> dict[str, str]:

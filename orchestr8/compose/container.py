@@ -12,6 +12,7 @@ from orchestr8.api.validation import syntax
 from orchestr8.applications.dollars import escape_dollars
 from orchestr8.applications.names import object_name
 from orchestr8.compose import values
+from orchestr8.compose.files import is_hidden
 from orchestr8.compose.objects import Notes, Object, filled
 from orchestr8.compose.project import Service, shared_namespaces
 
@@ -111,19 +112,20 @@ def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
     return {"image": image, "imagePullPolicy": _PULL_POLICIES.get(policy, "IfNotPresent")}
 
 
-def command_words(key: str, command: str | list[str] | None, notes: Notes) -> list[str] | None:
+def command_words(service: Service, key: str, command: str | list[str] | None, notes: Notes) -> list[str] | None:
     if not isinstance(command, str):
         return command
     words, rest = values.words(command)
     if rest:
+        shown = rest[: 1 if is_hidden(service, key, f"{key}.command") else 30]
         notes.warn(
-            key, f"the command is cut off before {rest[:30]!r}, as in Docker, because no shell runs it; use sh -c '...'"
+            key, f"the command is cut off before {shown!r}, as in Docker, because no shell runs it; use sh -c '...'"
         )
     return words
 
 
 def _command(service: Service, notes: Notes) -> Object:
-    entrypoint, command = (command_words(key, service.get(key), notes) for key in ("entrypoint", "command"))
+    entrypoint, command = (command_words(service, key, service.get(key), notes) for key in ("entrypoint", "command"))
     if entrypoint in ([], [""]):
         entrypoint, command = command, None
         if not entrypoint:
@@ -170,7 +172,7 @@ def _lifecycle(service: Service, notes: Notes) -> Object:
         if len(hooks := service.get(key, ())) > 1:
             notes.refuse(key, "a container can have only one such hook: combine them with sh -c")
         elif hooks:
-            lifecycle[field] = {"exec": {"command": command_words(key, hooks[0]["command"], notes)}}
+            lifecycle[field] = {"exec": {"command": command_words(service, key, hooks[0]["command"], notes)}}
     if written := service.get("stop_signal"):
         known = {key: each.name for each in signal.Signals for key in (each.name, each.name[3:], str(each.value))}
         if written.upper() not in known:

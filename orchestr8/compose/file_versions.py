@@ -69,9 +69,11 @@ def overwritten_files_warnings(revisions: Mapping[int, Revision], number: int) -
 def _references(spec: Object) -> Iterator[tuple[str, Object, str]]:
     """Yield the kind of each object that a pod refers to, and the map and the field that hold its name."""
     sources = (source for each in spec.get("containers", ()) for source in each.get("envFrom", ()))
-    for each in (*sources, *spec.get("volumes", ())):
+    variables = (entry.get("valueFrom", {}) for each in spec.get("containers", ()) for entry in each.get("env", ()))
+    for each in (*sources, *variables, *spec.get("volumes", ())):
         for kind, source, field in (
             ("Secret", "secretRef", "name"),
+            ("Secret", "secretKeyRef", "name"),
             ("Secret", "secret", "secretName"),
             ("ConfigMap", "configMap", "name"),
         ):

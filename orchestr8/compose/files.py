@@ -9,14 +9,16 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from orchestr8.compose import COMPOSE_FILE_NAMES, keys, shapes, yaml_file
 from orchestr8.compose.coolify import dialect
+from orchestr8.compose.settings import SETTINGS_KEY
 from orchestr8.compose.shapes import KeyProblem
+from orchestr8.compose.values import Interpolated
 from orchestr8.compose.variables import interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
 from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
@@ -25,6 +27,7 @@ from orchestr8.util import text_files
 
 Model = dict[str, Any]
 VARIABLES = "x-variables"  # on a service, secret or config: the variables of the project that defines it
+INTERPOLATED = "x-interpolated"  # on a service, a config or the settings: the keys with a variable, such as command
 IS_RELATIVE = "x-is-relative"  # on a bind mount: the source was relative to the project or the home directory
 HOME_PATH = "x-home-path"  # on a bind mount: the source as it was written, if that starts with ~
 STANDARD_INPUT = Path("-")
@@ -99,7 +102,13 @@ class ProjectFiles:
 
     def model(self) -> Model:
         self._require_files()
-        return self._project(self._paths, self.scope, ())
+        model = self._project(self._paths, self.scope, ())
+        for each in (*model.get("services", {}).values(), *model.get("configs", {}).values(), model.get(SETTINGS_KEY)):
+            found: set[str] = set()
+            if each is not None:
+                each |= _plain(each, "", found) | {INTERPOLATED: sorted(found)}
+        plain: Model = _plain(model, "", set())
+        return plain
 
     def exists(self, path: Path) -> bool:
         return path.exists() and not path.is_dir()
@@ -195,10 +204,14 @@ class ProjectFiles:
             return {key: self._interpolated(item, scope, f"{path}.{key}".lstrip(".")) for key, item in value.items()}
         if isinstance(value, list):
             return [self._interpolated(item, scope, f"{path}[{index}]") for index, item in enumerate(value)]
+        if not isinstance(value, str):
+            return value
         try:
-            return interpolate(value, scope.variables, self.unset) if isinstance(value, str) else value
+            text = interpolate(value, scope.variables, self.unset)
         except ValueError as error:
             raise KeyProblem(path, str(error)) from error
+        names = dialect.REFERENCE.findall(value.replace("$$", ""))
+        return Interpolated(text) if text != value and may_be_secret(names, scope.variables) else text
 
     def _project(self, paths: Sequence[Path], scope: FileScope, including: tuple[Path, ...]) -> Model:
         model: Model = {}
@@ -249,6 +262,33 @@ class ProjectFiles:
             base = shapes.without(base, each[2:]) if each[:2] == ("services", name) else base
         extended: Model = shapes.merged(base, service, keys.SERVICE)
         return extended
+
+
+def is_hidden(definition: Model, *keys: str) -> bool:
+    """Return whether a service or config has a variable in one of these keys, such as ``environment.NAME``."""
+    return any(key in definition.get(INTERPOLATED, ()) for key in keys)
+
+
+def may_be_secret(names: Iterable[str], variables: Mapping[str, str]) -> bool:
+    """A template's marker stands for a host name, or for a value that already has a Secret."""
+    return any(
+        each != "COMPOSE_PROJECT_NAME" and not dialect.MARKER.fullmatch(variables.get(each, "")) for each in names
+    )
+
+
+def _plain(value: Any, path: str, found: set[str]) -> Any:
+    """Return the value with ordinary strings, and add the path of each interpolated one to ``found``."""
+    if isinstance(value, dict):
+        return {
+            str(key): item if key == VARIABLES else _plain(item, f"{path}.{key}" if path else key, found)
+            for key, item in value.items()
+        }
+    if isinstance(value, list):
+        return [_plain(item, path, found) for item in value]
+    if isinstance(value, Interpolated):
+        found.add(path)
+        return str(value)
+    return value
 
 
 def _make_absolute(model: Model, scope: FileScope) -> None:

@@ -32,6 +32,7 @@ from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup
+from orchestr8.compose.hidden_values import with_hidden_release_command
 from orchestr8.compose.inputs_digest import DigestKey
 from orchestr8.compose.live import recorded_state, service_of
 from orchestr8.compose.objects import Notes, Object, ingress_name, label_value
@@ -124,6 +125,9 @@ class _Converter:
         served = frontend or (self._deployed_frontend() if is_deployed else None)
         project = self._with_images(frontends.without_proxy_ports(written, served) if served else written)
         state = recorded_state(project, self._workloads, [each for each in request.live if each["kind"] == CLAIM])
+        main = frontend.service if frontend else self._main_service()
+        if request.release.release_command is None:
+            project = with_hidden_release_command(project, main)
         converted = self._convert(with_hosts(project, sites), state)
         checks = _declared_checks(written)
         origin = self._options.origin
@@ -138,8 +142,7 @@ class _Converter:
             record_origin(workload, origin)
         if self._up.docker_host:
             _keep_on_node(converted, self._up.docker_host)
-        main = frontend.service if frontend else self._main_service()
-        use_release_command(written, converted, main, request.release.release_command)
+        use_release_command(project, converted, main, request.release.release_command)
         routes = None if self._up.docker_host or request.is_copy else self._find_routes(project, converted)
         owners = {name: owner for owner, group in converted.pods.items() for name in group.members}
         for site in template.sites[1:]:

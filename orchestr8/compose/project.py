@@ -13,7 +13,7 @@ from typing import Any
 from orchestr8.applications.project_request import ProjectSettings
 from orchestr8.compose.coolify.dialect import Template
 from orchestr8.compose.coolify.generated import GENERATED
-from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
+from orchestr8.compose.files import INTERPOLATED, VARIABLES, Model, Options, ProjectFiles, may_be_secret
 from orchestr8.compose.settings import SETTINGS_KEY, read_settings
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.manifests.manifest_text import ManifestError
@@ -48,6 +48,7 @@ class Project:
     all_secrets: Mapping[str, Model]  # including those that only builds use
     settings: ProjectSettings = field(default_factory=ProjectSettings)
     template: Template | None = None
+    hides_release_command: bool = False  # it has a variable
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,7 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
         services = {name: _with_files_read(everything[name], files) for name in order}
         used: dict[str, Any] = {section: _used(section, model, services) for section in _SECTIONS}
         hosts = [each.host for each in template.sites[:1] if each.host] if template else []
+        used["hides_release_command"] = "release_command" in model.get(SETTINGS_KEY, {}).pop(INTERPOLATED, ())
         used["settings"] = read_settings({"hosts": hosts} | model.get(SETTINGS_KEY, {}), everything, services)
         if template and (empty := sorted(filter(GENERATED.fullmatch, files.unset))):
             raise KeyProblem(empty[0], "a generated value is available only in the template itself: use it there")
@@ -169,8 +171,10 @@ def _with_files_read(service: Service, files: ProjectFiles) -> Service:
     labels: dict[str, str] = {}
     for path in service.get("label_file", ()):
         labels |= files.env_file(Path(path), labels)
+    passed = (name for name, value in written.items() if value is None and may_be_secret([name], variables))
     return service | {
         "environment": environment,
+        INTERPOLATED: [*service[INTERPOLATED], *(f"environment.{name}" for name in passed)],
         FROM_ENV_FILES: {name: value for name, value in from_files.items() if name not in written},
         "labels": labels | service.get("labels", {}),
     }

@@ -27,9 +27,11 @@ def _checked(parse: Callable[[Any], Any], find_problem: Callable[[Any], str]) ->
     return checked
 
 
-def _command_problem(command: str) -> str:
-    is_valid = len(command) <= _COMMAND_CHARS and "\0" not in command
-    return "" if is_valid else f"must have at most {_COMMAND_CHARS} characters, and no NUL character"
+def _release_command(value: Any) -> str:
+    """The error does not repeat the command, which may have a password."""
+    if len(command := values.text(value)) > _COMMAND_CHARS or "\0" in command:
+        raise ValueError(f"must have at most {_COMMAND_CHARS} characters, and no NUL character")
+    return command
 
 
 _HOSTS = ListOf(_checked(lambda value: normalize_host(values.text(value)), host_problem))
@@ -43,7 +45,7 @@ SETTINGS: Shape = {
     "redirects": _HOSTS,
     "service": values.text,
     "port": _checked(values.count, syntax.port),
-    "release_command": _checked(values.text, _command_problem),
+    "release_command": _release_command,
     "databases": MapOf(Short(lambda value: value if isinstance(value, dict) else {"engine": value}, _DATABASE)),
 }
 

@@ -16,7 +16,7 @@ from orchestr8.compose import keys, values
 from orchestr8.compose.bind_sources import BindClaim, BindSources, bound_device
 from orchestr8.compose.binds import BACKUP_KEY, BindTarget
 from orchestr8.compose.coolify.generated import USED_VALUES
-from orchestr8.compose.files import VARIABLES
+from orchestr8.compose.files import VARIABLES, is_hidden
 from orchestr8.compose.objects import Notes, Object, filled, labels, new_object, repository_of
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
@@ -266,10 +266,9 @@ class Storage:
             self._notes.warn(
                 "volumes", f"{mount['target']} is a read-only copy: add `:ro`, or, to write to it, {_NO_NODE}"
             )
-        is_private = any(not each.mode & 0o004 or b"PRIVATE KEY" in each.content for each in files.values())
         # The copy is owned by root, whereas the original may be owned by the container's user.
         readable = {path: LocalFile(each.content, each.mode | _READABLE) for path, each in files.items()}
-        self._mount_files("Secret" if is_private else "ConfigMap", mount["target"], readable)
+        self._mount_files("Secret", mount["target"], readable)
 
     def _mount_files(self, kind: str, target: str, files: Mapping[str, LocalFile]) -> None:
         """Mount files returned by ``BindSources.read`` from a new ConfigMap or Secret."""
@@ -324,6 +323,8 @@ class Storage:
         except ValueError as error:
             self._notes.refusals.append(f"{section}.{name}: {error}")
             return
+        if "file" in definition or "content" not in definition or is_hidden(definition, "content"):
+            kind = "Secret"  # only the text of the Compose file itself is for viewers
         self._mount_files(kind, target, {path: LocalFile(content, mode) for path, content in contents.items()})
 
     def _contents(self, definition: Object) -> Iterator[tuple[str, bytes]]:
@@ -345,8 +346,12 @@ class Storage:
         if not variables:
             return []
         name = object_name(self._name, "env-file")
-        self._new_file_object("Secret", name, {k: v.encode(errors="surrogateescape") for k, v in variables.items()})
+        self.add_secret(name, variables)
         return [{"secretRef": {"name": name}}]
+
+    def add_secret(self, name: str, texts: Mapping[str, str]) -> None:
+        if texts:
+            self._new_file_object("Secret", name, {k: v.encode(errors="surrogateescape") for k, v in texts.items()})
 
 
 def _mount_options(options: Mapping[str, str]) -> dict[str, str | None]:

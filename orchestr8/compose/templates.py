@@ -10,6 +10,7 @@ from orchestr8.api.well_known import DOCKER_OPTIONS, FILL_FROM_IMAGE
 from orchestr8.applications.names import object_name
 from orchestr8.compose import container, workloads
 from orchestr8.compose.coolify.references import with_secret_references, with_secrets_in_variables
+from orchestr8.compose.hidden_values import HiddenValues, visible_labels, with_hidden_check
 from orchestr8.compose.networking import Networking
 from orchestr8.compose.objects import SHARED_BY, Notes, Object, filled, labels
 from orchestr8.compose.pods import PodGroup
@@ -36,7 +37,10 @@ def pod_template(
     for name in group.members:
         service, storage, notes = project.services[name], storages[name], all_notes.below(f"services.{name}")
         service = with_secrets_in_variables(project, service, notes) if project.template else service
-        main = container.container(project.name, name, service, notes)
+        service = with_hidden_check(service)
+        hidden = HiddenValues(name, service, project.template.secrets if project.template else ())
+        main = hidden.hide(container.container(project.name, name, service, notes))
+        storage.add_secret(hidden.secret_name, hidden.data)
         main = with_secret_references(project, main) if project.template else main
         main |= filled(envFrom=storage.env_from, ports=networkings[name].container_ports, volumeMounts=storage.mounts)
         own = {
@@ -47,7 +51,7 @@ def pod_template(
         }
         spec = _combined(spec, own)
         pod_labels |= networkings[name].pod_labels
-        annotations |= workloads.as_annotations("labels", service["labels"], notes)
+        annotations |= workloads.as_annotations("labels", visible_labels(service, "labels"), notes)
         annotations |= workloads.as_annotations("annotations", service.get("annotations", {}), notes)
         shared = _shared_pod_options(project, group, name) if len(group.members) > 1 else {}
         options[main["name"]] = filled(**container.named_ids(service), devices=storage.devices, **shared)

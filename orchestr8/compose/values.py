@@ -30,12 +30,20 @@ _WORD_PART = re.compile(
 )
 
 
+class Interpolated(str):
+    """Text that a variable has contributed to. The functions here keep this type, until files.py records its key."""
+
+    __slots__ = ()
+
+
 def text(value: Any) -> str:
+    if isinstance(value, str):
+        return value
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, dict):
         raise ValueError("expected a string, not a map: quote the value if it contains a colon followed by a space")
-    if not isinstance(value, str | int | float):
+    if not isinstance(value, int | float):
         raise ValueError("expected a string" + (", not a list" if isinstance(value, list) else ""))
     return str(value).removesuffix(".0") if isinstance(value, float) else str(value)
 
@@ -144,8 +152,8 @@ def pairs(value: Any) -> Any:
     """Convert a list of ``NAME=VALUE`` to a map. A name without a value maps to None."""
     if not isinstance(value, list):
         return value
-    parts = (text(item).partition("=") for item in value)
-    return {name: rest if equals else None for name, equals, rest in parts}
+    parts = ((type(item), *item.partition("=")) for item in map(text, value))
+    return {name: kind(rest) if equals else None for kind, name, equals, rest in parts}
 
 
 def names(value: Any) -> Any:

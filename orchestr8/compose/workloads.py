@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.applications.names import digest, object_name
+from orchestr8.compose.hidden_values import visible_labels
 from orchestr8.compose.objects import SPEC_DIGEST, Notes, Object, filled, labels, new_object
 from orchestr8.compose.project import Project, Service
 
@@ -102,7 +103,8 @@ def workload(project: Project, members: Sequence[str], template: Object, all_not
         }
     result = new_object(kind, object_name(name), own_labels, spec=spec)
     own = {SPEC_DIGEST: digest(spec)} if kind == "Job" else {}
-    result["metadata"]["annotations"] = as_annotations("deploy.labels", deploy.get("labels", {}), notes) | own
+    written = visible_labels(service, "deploy.labels")
+    result["metadata"]["annotations"] = as_annotations("deploy.labels", written, notes) | own
     return result
 
 

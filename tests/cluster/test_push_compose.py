@@ -22,6 +22,7 @@ services:
     build: web
     env_file: site.env
     environment: [APP_URL]
+    healthcheck: {{test: [CMD, sh, -c, 'test "$$0" = "$$1"', "$TOKEN", "$SAME"], interval: 1s}}
     ports: ["18080:8080"]
     depends_on: [store]
   store:
@@ -60,6 +61,8 @@ def repository(cluster, shop, tmp_path):
             cluster.cli("delete", "namespace", name, check=False, timeout_seconds=180)
 
 
+@pytest.mark.cannot("read the values of `-e`, of a Compose file's variables or of its copied files")
+@pytest.mark.cannot("use a Secret, ConfigMap, claim or database of a neighbour, or publish a new port, unless allowed")
 def test_project_is_released_undone_and_previewed(cluster, shop, repository):
     def expect_page(host, commit, motto):
         node, page = cluster.workers[0], f"https://{host} {commit} {motto}"
@@ -82,11 +85,18 @@ def test_project_is_released_undone_and_previewed(cluster, shop, repository):
     files |= {"web/Dockerfile": _WEB, "web/index.cgi": _PAGE, "store/Dockerfile": _SERVER}
     first = repository.commit({name: text.encode() for name, text in files.items()})
     options = ["--branch=main", "--every=1h", "--previews=feature/*", f"--env=APP_URL=https://{_HOST}"]
-    output = cli("deploy", repository.url, *options)
+    output = cli("deploy", repository.url, *options, "-e", "TOKEN=hunter2", "-e", "SAME=hunter2")
     (webhook,) = re.findall(r"/orchestr8/v1/wake/\S+", output)
     assert f"migrating https://{_HOST}" in output
     expect_page(_HOST, first, "one")
     cli("exec", "deploy/store", "--", "sh", "-c", "echo kept >/data/note")
+    cli("create", "rolebinding", "max", "--clusterrole=view", "--user=max")
+    visible = cli("get", "apps,deploy,rs,pods,configmaps,events", "-o", "json", "--as=max")
+    assert "hunter2" not in visible and '"one"' not in visible and "APP_URL" in visible
+    assert "--allow port/18081" in push({"compose.yaml": _COMPOSE.replace("18080", "18081")}, "Failed")["message"]
+    cli("create", "secret", "generic", "mail", "--from-literal=mail=theirs")
+    mounting = _COMPOSE.replace("  store:\n", "  store:\n    secrets: [mail]\n") + "secrets: {mail: {external: true}}"
+    assert "--allow secret/mail" in push({"compose.yaml": mounting}, "Failed")["message"]
 
     second = push({"motto": "two"}, "Succeeded")
     expect_page(_HOST, second["commit"], "two")

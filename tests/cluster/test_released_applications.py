@@ -164,7 +164,7 @@ def test_upgrade_rollback_and_old_commands(cluster, apps, released):
     old(f"database create valkey sessions {valkey}")
     old(f"deploy {apps.shop('v3')} -e COLOR=green")
     old(f"compose -f {apps.wiki('v2')}/compose.yaml up")
-    assert apps.wait_until_listed()[1]["env"]["COLOR"] == "green"
+    assert "COLOR" not in apps.wait_until_listed()[1].get("env", ())
     assert (apps.served("shop"), apps.served("wiki")) == ("v3 green", "v2")
 
     # Our commands find the same objects, so they restart nothing that has not changed.

@@ -2,7 +2,7 @@
 
 It supports these commands, separated by ``;`` or newlines: ``sleep N``, ``echo TEXT`` (with ``$NAME``, ``>&2``,
 ``>> FILE``), ``exit N``, ``true``, ``false``, ``cat``, ``trap 'exit N' TERM``, ``trap '' TERM``,
-``while true; do ...; done``. Any other command runs forever, like a server.
+``while true; do ...; done``, ``eval "$NAME"``. Any other command runs forever, like a server.
 """
 
 from __future__ import annotations
@@ -91,6 +91,8 @@ class Process:
                 text = re.sub(r"\$(\w+)", lambda match: self._env.get(match[1], ""), rest.removesuffix(">&2").strip())
                 text, _, path = text.partition(" >> ")
                 (self._append if path else self.write)(path or channel, text.encode() + b"\n")
+            case "eval":
+                await self._script(self._env.get(rest.strip('"$'), ""))
             case "cat":
                 await self._input_ended.wait()
                 self.write("stdout", bytes(self._input))

@@ -25,6 +25,7 @@ class Feature(Enum):
 
     HOST_DIRECTORIES = "0.4.0", "use a directory as a volume"
     CARRY_OVER = "0.4.0", "keep the files in an image's VOLUME"
+    HIDDEN_WORDS = "0.4.0", "keep the variables of a health check or hook in a Secret"
     IMAGE_LABELS = "0.4.0", "read the labels that control an image's updates"
     EPHEMERAL_PATHS = "0.4.0", "release with --ephemeral-path"
     RELEASE_AGAIN = "0.4.0", "release with --again"

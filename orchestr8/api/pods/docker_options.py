@@ -17,6 +17,9 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import DOCKER_OPTIONS
 from orchestr8.util.sized_cache import cached_by_size
 
+# Starts the variables that hold the words of a command. A probe or hook gets such a word from its Secret, as $(NAME).
+HIDDEN_WORD = "ORCHESTR8_WORD_"
+
 
 class ContainerOptions(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The options of one container.

@@ -14,7 +14,8 @@ from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.objects import Notes, Object, filled
 from orchestr8.compose.project import Project, Service
 
-_CHECK = "HEALTHCHECK_COMMAND"
+CHECK_VARIABLE = "HEALTHCHECK_COMMAND"
+CHECK_IN_VARIABLE = ["CMD-SHELL", f'eval "${CHECK_VARIABLE}"']
 _EXPANDED = ("environment", "command", "entrypoint", VARIABLES)
 
 
@@ -36,15 +37,22 @@ def with_hosts(project: Project, hosts: dict[TemplateSite, str]) -> Project:
     return dataclasses.replace(project, **json.loads(MARKER.sub(resolve, json.dumps(sections))))
 
 
+def with_check_in_variable(service: Service) -> Service:
+    """Return the service with a health check whose shell reads the command from CHECK_VARIABLE."""
+    kind, *words = service["healthcheck"]["test"]
+    return service | {
+        "environment": service["environment"] | {CHECK_VARIABLE: shlex.join(words) if kind == "CMD" else words[0]},
+        "healthcheck": service["healthcheck"] | {"test": CHECK_IN_VARIABLE},
+    }
+
+
 def with_secrets_in_variables(project: Project, service: Service, notes: Notes) -> Service:
     """Nodes expand no Secret in a probe, so a variable holds its command. Scripts get the secrets that they name."""
     assert project.template is not None
-    environment = dict(service["environment"])
-    check = service.get("healthcheck", {})
-    kind, *words = check.get("test") or [""]
+    words = service.get("healthcheck", {}).get("test", [])[1:]
     if any(map(MARKER.search, words)):
-        environment[_CHECK] = shlex.join(words) if kind == "CMD" else words[0]
-        service = service | {"healthcheck": check | {"test": ["CMD-SHELL", f'eval "${_CHECK}"']}}
+        service = with_check_in_variable(service)
+    environment = service["environment"]
     files = {
         key: [getattr(project, key)[each["source"]] for each in service.get(key, ())] for key in ("configs", "secrets")
     }

@@ -19,19 +19,24 @@ function editVariables(workload) {
   const main = isApplication(workload) ? mainContainer(workload) : null;
   // A release takes literal values, and escapes them itself.
   const editable = ({ name, env = [] }) => (name === main?.name ? env.map(withLiteralValue) : env);
-  const lists = new Map(containers.map((each) => [each.name, new VariableRows(editable(each))]));
+  const lists = new Map(
+    containers.map((each) => [each.name, new VariableRows(editable(each), each.name === main?.name)]),
+  );
   const choice = containerSelect(workload, containers);
   const rows = h("div");
   choice.onchange = () => fill(rows, lists.get(choice.value)?.element);
   fill(rows, lists.get(choice.value)?.element);
   const effect = kind === "CronJob" ? "The next run uses the new values." : "Saving replaces the pods.";
+  const readers = main
+    ? `New values of ${main.name} are kept in a Secret.`
+    : "Everyone who can view the namespace can read the values that you enter.";
   const secrets = textArea({ rows: 2, placeholder: "PASSWORD=value" });
   const change = new ApplicationChange();
   const body = [
     containers.length > 1 && field("Container", choice),
     rows,
     spec.paused && notice("warn", "The rollout is paused, so the pods keep the old values until you resume it."),
-    muted(`${effect} Everyone who can view the namespace can read these values.`),
+    muted(`${effect} ${readers}`),
     main && field("Secret variables", secrets, "One NAME=value per line. Each is set in the application's Secret."),
     change.element,
   ];
@@ -65,13 +70,14 @@ async function patchVariables(workload, lists) {
   if (changes.length) await api.patch(address, [unchanged, ...changes], "json");
 }
 
-/** One container's variables. A reference to a Secret or another source can only be removed. */
+/** One container's variables. A reference can only be removed, unless a release has put the value in a Secret. */
 class VariableRows {
   list = h("div", { class: "variable-rows" });
   addButton = h("button", { type: "button", onclick: () => this.add({}).focus() }, "Add variable");
   rows = new Set();
 
-  constructor(env) {
+  constructor(env, isReleased) {
+    this.isReleased = isReleased;
     this.original = env;
     for (const each of env.length ? env : [{}]) this.add(each);
     this.element = h("div", { class: "stack" }, this.list, this.addButton);
@@ -83,13 +89,18 @@ class VariableRows {
     const value = textArea({ rows: 1, "aria-label": "Value", placeholder: "value", value: variable.value });
     name.readOnly = Boolean(variable.valueFrom);
     const shown = value.value; // a textarea normalises line endings, which must not count as a change
-    const read = () => ({ ...variable, name: name.value.trim(), ...(value.value !== shown && { value: value.value }) });
+    const isHidden = this.isReleased && variable.valueFrom?.secretKeyRef?.name.includes("-env-values-");
+    if (isHidden) value.placeholder = "unchanged";
+    const read = () => {
+      const { valueFrom: _, ...plain } = variable;
+      return { ...(value.value === shown ? variable : { ...plain, value: value.value }), name: name.value.trim() };
+    };
     const onclick = () => {
       this.rows.delete(read);
       this.addButton.focus();
       row.remove();
     };
-    const source = variable.valueFrom && muted(describeSource(variable.valueFrom));
+    const source = variable.valueFrom && !isHidden ? muted(describeSource(variable.valueFrom)) : null;
     const row = h(
       "div",
       { role: "group", "aria-label": variable.name ?? "New variable" },

@@ -1,6 +1,6 @@
-// Shows a workload's environment variables. Secrets are named, but never fetched.
+// Shows a workload's environment variables. A Secret is fetched only when the user asks for its value.
 
-import { facts, h, objectLink } from "../lib/ui.js";
+import { api, facts, fill, h, objectLink, path } from "../lib/ui.js";
 import { muted } from "./object_parts.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
@@ -31,9 +31,24 @@ function reference(namespace, secret, configMap) {
   return muted([`from ${kind} `, objectLink(kind, namespace, name), key ? ` (key ${key})` : " (all keys)"]);
 }
 
+function secretValue(namespace, source) {
+  const value = h("code");
+  const show = async () => {
+    try {
+      const { data } = await api.latest(path("Secret", namespace, source.name));
+      const bytes = Uint8Array.from(atob(data?.[source.key] ?? ""), (each) => each.charCodeAt(0));
+      fill(value, new TextDecoder().decode(bytes));
+    } catch (error) {
+      fill(value, error.message);
+    }
+  };
+  return [reference(namespace, source), h("details", h("summary", { onclick: show }, "Show value"), value)];
+}
+
 function variableValue(namespace, { name, value, valueFrom }) {
   const { secretKeyRef, configMapKeyRef, fieldRef, resourceFieldRef, fileKeyRef } = valueFrom ?? {};
-  if (secretKeyRef || configMapKeyRef) return reference(namespace, secretKeyRef, configMapKeyRef);
+  if (secretKeyRef) return secretValue(namespace, secretKeyRef);
+  if (configMapKeyRef) return reference(namespace, null, configMapKeyRef);
   if (valueFrom) return muted(`from ${fieldRef?.fieldPath ?? resourceFieldRef?.resource ?? fileKeyRef?.path}`);
   if (!value) return muted("empty");
   const isSensitive = SENSITIVE_NAME.test(name) || URL_WITH_PASSWORD.test(value);

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 from collections.abc import Iterator
 
 from orchestr8.api.apply import server_side
@@ -31,7 +32,7 @@ async def apply_object(api: RequesterApi, document: Document, live: Document | N
         metadata = {"managedFields": entries, "resourceVersion": as_object(live).metadata.resource_version}
         await api.client.request("PATCH", target, {"metadata": metadata}, MERGE_PATCH)
     # The server cannot merge a list with a repeated key, such as one port on two addresses.
-    distinct = server_side.without_repeated_keys(layout, annotated)
+    distinct = _with_sources_of(live or {}, server_side.without_repeated_keys(layout, annotated))
     query = {"fieldManager": KUBECTL, "fieldValidation": "Strict", "force": "true"}
     is_trial = dry_run or distinct != annotated
     result = await api.client.request("PATCH", target, distinct, APPLY_PATCH, dryRun="All" if is_trial else "", **query)
@@ -41,7 +42,34 @@ async def apply_object(api: RequesterApi, document: Document, live: Document | N
     elif distinct == annotated:
         return result
     result = server_side.with_repeated_keys(layout, result, annotated) if live is not None else annotated
+    result = _with_sources_of(annotated, result)
     return await (api.validate(result) if dry_run else api.write(result))
+
+
+def _with_sources_of(other: Document, document: Document) -> Document:
+    """Return the workload with the other's variables and volumes where they have another kind of source.
+
+    A merge would give them both sources, as when a rollback or `set env` has written a value that is now in a Secret.
+    """
+    if "template" not in document.get("spec", ()):
+        return document
+    result, theirs = copy.deepcopy(document), dict(_sourced_items(other))
+    for key, item in _sourced_items(result):
+        if key in theirs and _source_kind(theirs[key]) != _source_kind(item):
+            item.clear()
+            item.update(theirs[key])
+    return result
+
+
+def _sourced_items(workload: Document) -> Iterator[tuple[tuple[str, str], Document]]:
+    pod = workload.get("spec", {}).get("template", {}).get("spec", {})
+    yield from ((("", each["name"]), each) for each in pod.get("volumes", ()))
+    for container in pod.get("containers", ()):
+        yield from (((container["name"], each["name"]), each) for each in container.get("env", ()))
+
+
+def _source_kind(item: Document) -> set[str]:
+    return {*item, *item.get("valueFrom", ())} - {"value"}
 
 
 @contextlib.contextmanager

@@ -36,7 +36,7 @@ async def read_facts(
         found = [await api.find(kind, name) for kind, name in sources_to_read(app, live)]
         pods = await api.list_objects("Pod", labelSelector=f"{APPLICATION_LABEL}={app.name}") if live else []
     except RequestRejected as error:
-        if error.status != 403 or app.env_file is not None or app.secret_env:
+        if error.status != 403 or app.env_file is not None or app.secret_env or app.hidden_env:
             raise
         return ApplicationFacts(image=image, random=random)
     return ApplicationFacts(image=image, sources=tuple(filter(None, found)), pods=tuple(pods), random=random)

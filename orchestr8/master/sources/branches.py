@@ -41,6 +41,7 @@ class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
 
     With ``repeats_command``, the release command runs even if the application does not change. With ``is_repeat``, the
     commit may be held back (holds.py). The version that runs is then built again only if it ``has_new_build`` options.
+    The commit ``is_chosen`` if the source's owner has started the application with it (pushed_uses.py).
     """
 
     spec: SourceSpec
@@ -52,6 +53,7 @@ class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
     repeats_command: bool = False
     is_repeat: bool = False
     has_new_build: bool = False
+    is_chosen: bool = False
 
 
 def commit_release(
@@ -111,6 +113,7 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
             repeats_command=is_asked,
             is_repeat=repeats,
             has_new_build=followed.has_new_build,
+            is_chosen=_is_chosen(view, current, commit),
         )
         operation, step = commit_release(deps, view, current.owner.identity, options.release, checkout)
         return combined_step(step, write_step(deps, view, with_release(current, commit, operation, is_repeat=repeats)))
@@ -119,6 +122,15 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
         await propose_steps(deps, start)
     except TooManyRequests as error:
         raise SourceFailure(error.message, f"orchestr8 get operations -n {source.namespace}") from error
+
+
+def _is_chosen(view: View, source: Source, commit: str) -> bool:
+    """A command that only changes an option does not approve of what others have pushed since the first release."""
+    followed = source.application
+    assert followed is not None
+    is_first = followed.released is None or not is_deployed(view, source.namespace, source.name)
+    tried = {each.commit for each in followed.releases if each.generation >= followed.options_generation}
+    return is_first and followed.has_new_options and tried <= {commit}
 
 
 async def record_branches(

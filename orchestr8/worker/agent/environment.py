@@ -19,6 +19,7 @@ from typing import Protocol
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.machinery import quantity
 from orchestr8.api.network.service import Service
+from orchestr8.api.pods.docker_options import HIDDEN_WORD
 from orchestr8.api.pods.pod import (
     ConfigMapKeySelector,
     Container,
@@ -97,6 +98,15 @@ def expand_all(texts: Sequence[str], variables: Mapping[str, str]) -> tuple[str,
     """Expand each argument of a command."""
     _check_length(sum(_expanded_length(text, variables) for text in texts), _MAX_TOTAL_CHARS, "the command")
     return tuple(expand(text, variables) for text in texts)
+
+
+def with_hidden_words(command: Sequence[str], pod: Pod, container: Container, lookup: Lookup) -> tuple[str, ...]:
+    """Return the command of a probe or hook with the words that a Secret holds. Raises ConfigMissing."""
+    hidden = {f"$({each.name})": each for each in container.env if each.name.startswith(HIDDEN_WORD)}
+    return tuple(
+        _resolve_value(pod, container, hidden[word], lookup, (), (), {}) or "" if word in hidden else word
+        for word in command
+    )
 
 
 def _expanded_length(text: str, variables: Mapping[str, str]) -> int:

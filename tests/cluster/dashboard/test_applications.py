@@ -57,11 +57,13 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
 
         viewer = visit("viewer", "apps/home/notes")
         expect_refused(viewer, button(viewer.page, "Roll back"), "patch deployments")
-        contents = {"Releases": "failed release", "Logs": "following", "Variables": "MODEred"}
+        contents = {"Releases": "failed release", "Logs": "following", "Variables": "MODEfrom Secret notes"}
         contents |= {"Domains": "no host name", "Databases": "no managed database", "Backups": "Claim notes-data"}
         for name, text in contents.items():
             for each in (tab, viewer):
                 expect(open_tab(each, name)).to_contain_text(text)
+        open_tab(tab, "Variables").get_by_text("Show value").click()
+        expect(page.locator("details code")).to_have_text("red")
 
         admin = visit("admin", "apps/home/notes").page
         button(admin, "Roll back").click()
@@ -91,7 +93,8 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
 def test_change_is_rewound_from_the_timeline(cluster, visit):
     with space(cluster.api, "rewound") as here:
         here.create(MEMBER_BINDING)
-        cluster.cli("deploy", "--name=notes", "--port=8080", "--image", WEB, "-e", "MODE=red", "-n", here.name)
+        cluster.cli("deploy", "--name=notes", "--port=8080", "--image", WEB, "-n", here.name)
+        cluster.cli("set", "env", "app/notes", "MODE=red", "-n", here.name)
         tab = visit("member", "apps/rewound/notes")
         cluster.cli("set", "env", "app/notes", "MODE=blue", "-n", here.name)
         open_tab(tab, "Timeline")

@@ -71,7 +71,8 @@ def test_branch_is_followed_and_its_releases_have_logs(cluster, visit, tmp_path)
         expect(tab.page.get_by_role("dialog")).to_contain_text("deployment shop rolled out")
         tab.check_accessibility()
         (container,) = here.get("Deployment", "shop")["spec"]["template"]["spec"]["containers"]
-        assert container["env"] == [{"name": "MODE", "value": "red"}]
+        (variable,) = container["env"]
+        assert here.get("Secret", variable["valueFrom"]["secretKeyRef"]["name"])["data"] == {"MODE": "cmVk"}  # red
     until(
         "the preview is deleted with its source",
         lambda: [each["metadata"]["name"] for each in cluster.api.items("/api/v1/namespaces")],

@@ -82,7 +82,7 @@ def test_database_and_its_application_are_deployed_and_changed(cluster, visit):
         button(tab.page, "Edit variables").click()
         dialog = tab.page.get_by_role("dialog")
         mode = dialog.get_by_role("group", name="MODE").get_by_label("Value")
-        expect(mode).to_have_value("a$(b)")
+        expect(mode).to_have_attribute("placeholder", "unchanged")
         mode.fill("c$$(d)")
         button(dialog.get_by_role("group", name="OBSOLETE"), "Remove").click()
         dialog.get_by_label("Secret variables").fill("TOKEN=t")

@@ -58,7 +58,7 @@ class Shop:
         return {e.version for e in listeners if e.version and (e.version.app, e.namespace) == ("shop", NAMESPACE)}
 
     def variables(self):
-        return {each.name: each.value for each in self.owner.deployment("shop").spec.template.spec.containers[0].env}
+        return self.cluster.variables(self.owner.deployment("shop"))
 
     async def ask(self):
         await self.run(f"{self.line} --again")

@@ -24,6 +24,7 @@ import msgspec
 import pytest
 import trio
 
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup import key_sync, recovery_keys
@@ -76,6 +77,15 @@ class SimulatedCluster(Operator):
         """Return the pods whose names have the prefix, unless they are terminating."""
         pods = self.view.list(Pod, namespace)
         return [each for each in pods if each.metadata.name.startswith(prefix) and not each.metadata.deletion_timestamp]
+
+    def variables(self, workload: Any) -> dict[str, str]:
+        """Return the variables of a workload's first container, with the values that its Secrets hold."""
+        found = {}
+        for each in workload.spec.template.spec.containers[0].env:
+            key = each.value_from and each.value_from.secret_key_ref
+            secret = key and self.view.get(Secret, workload.metadata.namespace, key.name)
+            found[each.name] = secret.data[key.key].decode() if secret else each.value
+        return found
 
     async def wait_for(self, what: str, find: Callable[[], Any]) -> Any:
         """Return the first true result of ``find``."""

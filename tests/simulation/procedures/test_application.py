@@ -103,7 +103,7 @@ async def test_deploy_keeps_the_options_of_a_failed_first_release_but_not_of_an_
         command = "--release-command 'echo $MODE $TOKEN; exit 1'"
         await cluster.fail(deploy(cluster, "v1", f"-e MODE=red --env-file {env_file} {command}"))
         app = await settled(cluster, "Down")
-        assert app.spec.env["MODE"] == "red" and "hidden" not in json.dumps(app.obj.content)
+        assert not app.spec.env and "hidden" not in json.dumps(app.obj.content)
         assert "| red hidden" in await cluster.fail(deploy(cluster, "v1"))
         assert "| red hidden" in (await cluster.attempt(deploy(cluster, "v2", command.replace("1", "0")))).output
         good = await settled(cluster)
@@ -190,7 +190,8 @@ async def test_dollars_arrive_as_typed_through_every_entrance(tmp_path, autojump
         await cluster.run(f"run once --from app/shop --env 'FOURTH={typed}' --command -- serve '{typed}'")
 
         variables = {each.name: each.value for each in container("Pod", "once").env}
-        assert [variables[name] for name in ("FIRST", "SECOND", "THIRD", "FOURTH", "KUBECTL")] == [*[stored] * 4, typed]
+        assert [variables[name] for name in ("SECOND", "THIRD", "FOURTH", "KUBECTL")] == [*[stored] * 3, typed]
+        assert cluster.variables(cluster.view.stored("Deployment", "default", "mail").obj)["FIRST"] == typed
         for key in ("Deployment/mail", "Deployment/queue", "CronJob/report", "CronJob/tidy", "Pod/once"):
             assert container(*key.split("/")).command == ("serve", stored), key
         assert f"SECOND={typed}" in await cluster.run("set env app/shop --list")

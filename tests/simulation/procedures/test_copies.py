@@ -22,7 +22,9 @@ from tests.simulation.procedures.shop import FAILING_CHECK, VOLUME, deploy, serv
 
 KINDS = ("Deployment", "Service", "Secret", "PersistentVolumeClaim")
 SHOP = {"Deployment/shop", "Service/shop", "PersistentVolumeClaim/shop-data"}
+SHOP |= {"Secret/shop-env-values", "Secret/shop-digest-key"}
 BLOG = {"Deployment/blog", "Service/blog", "PersistentVolumeClaim/blog-data", "Secret/keys", "Secret/blog-digest-key"}
+BLOG |= {"Secret/blog-env-values"}
 DATABASE = {"Deployment/db", "Service/db", "Secret/db", "PersistentVolumeClaim/db-postgres17"}
 
 
@@ -33,12 +35,12 @@ async def deploy_blog(cluster, options=""):
 
 
 def objects_in(cluster, namespace):
-    return {f"{kind}/{each.name}" for kind in KINDS for each in cluster.view.stored_list(kind, namespace)}
+    found = (f"{kind}/{each.name}" for kind in KINDS for each in cluster.view.stored_list(kind, namespace))
+    return {re.sub(r"(?<=-env-values)-\w+", "", each) for each in found}
 
 
 def variables_in(cluster, namespace):
-    container = cluster.view.get(Deployment, namespace, "shop").spec.template.spec.containers[0]
-    return {each.name: each.value for each in container.env}
+    return cluster.variables(cluster.view.get(Deployment, namespace, "shop"))
 
 
 async def rehearse(cluster, line, exit_code=0):
@@ -200,7 +202,8 @@ async def test_clone_of_a_namespace_has_every_application(tmp_path, autojump_clo
         await cluster.run("clone default test")
         assert objects_in(cluster, "test") == SHOP | BLOG
         assert variables_in(cluster, "test")["ORCHESTR8_COPY_URL"] == "http://shop.test.svc:80"
-        assert json.loads(await cluster.run("get app shop -n test -o json"))["spec"]["env"] == {"VERSION": "1"}
+        assert variables_in(cluster, "test")["VERSION"] == "1"
+        assert "env" not in json.loads(await cluster.run("get app shop -n test -o json"))["spec"]
 
 
 async def test_preview_whose_clone_was_requested_by_the_previous_release(tmp_path, autojump_clock, monkeypatch):

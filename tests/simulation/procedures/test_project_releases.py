@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.core.configuration import Secret
 from orchestr8.applications.databases.engines import ENGINES
 from tests.simulation.procedures.harness import simulated_cluster
 from tests.simulation.procedures.projects import CLAIM, CRASH, VOLUMES, deploy
@@ -112,8 +112,8 @@ async def test_files_may_be_larger_than_an_operation(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         web, configs = service(cluster, "v1", configs=list(contents)), {name: {"file": name} for name in contents}
         await cluster.run(deploy(tmp_path, {"web": web}, configs=configs))
-        stored = [value for each in cluster.view.list(ConfigMap, "default") for value in each.binary_data.values()]
-        assert sorted(stored) == sorted(contents.values()) and not cluster.view.list(Secret, "default")
+        secrets = [each for each in cluster.view.list(Secret, "default") if "digest-key" not in each.metadata.name]
+        assert sorted(value for each in secrets for value in each.data.values()) == sorted(contents.values())
 
 
 async def test_a_typo_does_not_replace_the_database(tmp_path, autojump_clock, monkeypatch):

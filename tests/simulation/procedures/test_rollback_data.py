@@ -20,7 +20,8 @@ def healthy_databases(monkeypatch):
 
 def databases(cluster, name="shop"):
     env = cluster.view.get(Deployment, "default", name).spec.template.spec.containers[0].env
-    return {each.name: each.value_from.secret_key_ref.name for each in env if each.value_from}
+    keys = {each.name: each.value_from.secret_key_ref for each in env if each.value_from}
+    return {variable: each.name for variable, each in keys.items() if each.key == "DATABASE_URL"}
 
 
 async def test_a_container_keeps_its_volume_and_database(tmp_path, autojump_clock):
@@ -59,8 +60,9 @@ async def test_a_database_can_still_be_removed_and_an_idle_rollback_says_so(tmp_
         await cluster.run("set env app/shop DATABASE_URL-")
         assert not databases(cluster)
 
-        await cluster.run(deploy(cluster, "v1"))
-        await cluster.run(deploy(cluster, "v1", VOLUME))
+        await cluster.run("set env app/shop VERSION-")  # with Secrets, each revision has its own digest
+        await cluster.run("deploy --image registry.test/shop:v1")
+        await cluster.run(f"deploy --image registry.test/shop:v1 {VOLUME}")
         assert "app/shop has this revision's template already" in await cluster.run("rollback app/shop --yes")
         assert mounts(cluster) == {"/data": "shop-data"}
 

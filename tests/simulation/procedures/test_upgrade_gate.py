@@ -31,6 +31,16 @@ async def test_a_directory_needs_upgraded_nodes(tmp_path, autojump_clock):
         assert [each.metadata.name for each in cluster.view.list(PersistentVolumeClaim)] == ["shop-srv-db-dir"]
 
 
+async def test_a_check_with_a_variable_needs_upgraded_nodes_unless_it_has_a_shell(tmp_path, autojump_clock):
+    def command(test):
+        return deploy(tmp_path, {"web": {"image": cluster.push("registry.test/web:1"), "healthcheck": {"test": test}}})
+
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await restart_with(cluster, "w2", UPGRADES_FROM)
+        assert "w2 must run 0.4.0" in await cluster.fail(command(["CMD", "echo", "${A:-a}"]), 4)
+        await cluster.run(command("echo ${A:-a}"))
+
+
 @pytest.mark.parametrize("option", ["--again", "--ephemeral-path /cache", "--calls ''", "--memory 1Gi"])
 async def test_new_options_need_upgraded_masters(tmp_path, autojump_clock, monkeypatch, option):
     async with simulated_cluster(tmp_path) as cluster:

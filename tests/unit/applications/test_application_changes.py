@@ -208,6 +208,8 @@ def test_follower_keeps_its_own_variables() -> None:
     world.deploy(image="shop:2", env=dict.fromkeys(("CHANGED", "OVERRIDDEN", "NEW"), "2"), unset_env=("GONE",))
     follower = updated_follower({"kind": "Deployment", "spec": {"template": template}}, world.deployment)
     (container,) = follower["spec"]["template"]["spec"]["containers"]
-    values = {each["name"]: each["value"] for each in container["env"]}
-    assert (container["image"], values) == ("shop:2", {"CHANGED": "2", "OVERRIDDEN": "own", "NEW": "2", "ADDED": "own"})
+    values = {each["name"]: each.get("value") or each for each in container["env"]}
+    inherited = {each["name"]: each for each in world.container["env"] if each["name"] in ("CHANGED", "NEW")}
+    assert (container["image"], values) == ("shop:2", inherited | {"OVERRIDDEN": "own", "ADDED": "own"})
+    assert inherited["CHANGED"] not in template["spec"]["containers"][0]["env"] and len(inherited) == 2
     assert updated_follower(follower, world.deployment) == follower

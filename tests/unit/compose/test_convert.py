@@ -126,7 +126,7 @@ def test_every_mount_type_is_converted(everything) -> None:
     token = mounted(everything, "web_1", "/run/secrets/api token")
     assert [(each["path"], each["mode"]) for each in token["secret"]["items"]] == [(token["subPath"], 0o400)]
     assert mounted(everything, "web_1", "/run/secrets/outside")["secret"]["secretName"] == "from-vault"
-    assert find(everything, "ConfigMap", "web-1-etc-motd")["data"] == {"motd": "version 1.2\n"}
+    assert base64.b64decode(find(everything, "Secret", "web-1-etc-motd")["data"]["motd"]) == b"version 1.2\n"
     assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
 
 
@@ -175,9 +175,9 @@ def test_project_files_are_mounted_from_their_node_or_copied(directory) -> None:
     assert mounted(on_node, "web", "/conf") == {"hostPath": {"path": str(directory / "conf")}}
     assert pod(on_node, "web")["nodeSelector"] == {"kubernetes.io/hostname": "w1"} and on_node.warnings == []
     copied = of(keys)
-    data = find(copied, "ConfigMap", "web-conf")["data"]
-    items = mounted(copied, "web", "/conf")["configMap"]["items"]
-    assert {each["path"]: data[each["key"]] for each in items} == {"a.conf": "a", "sub/b.conf": "b"}
+    data = find(copied, "Secret", "web-conf")["data"]
+    items = mounted(copied, "web", "/conf")["secret"]["items"]
+    assert {each["path"]: base64.b64decode(data[each["key"]]) for each in items} == {"a.conf": b"a", "sub/b.conf": b"b"}
     assert "secret" in mounted(copied, "web", "/key.pem") and "nodeSelector" not in pod(copied, "web")
     assert [each.partition(": add")[0] for each in copied.warnings] == [
         "services.web.volumes: /conf is a read-only copy"

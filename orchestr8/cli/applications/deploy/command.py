@@ -72,7 +72,7 @@ Examples:
     "--env",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Set an environment variable; without =VALUE, use your shell's value.",
+    help="Set a variable, which is kept in a Secret; without =VALUE, use your shell's value.",
 )
 @click.option("--env-file", multiple=True, metavar="FILE", help="Keep the variables of this .env file in a Secret.")
 @click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
@@ -175,6 +175,12 @@ Examples:
 @click.option("-f", "--file", multiple=True, metavar="FILE", help="Compose file; later ones override earlier ones.")
 @click.option("--profile", multiple=True, metavar="NAME", help="Also deploy the Compose services in this profile.")
 @click.option("--service", metavar="SERVICE", help="Compose service that receives the requests for --host.")
+@click.option(
+    "--allow",
+    multiple=True,
+    metavar="KIND/NAME",
+    help="With a URL, let the Compose file use this, such as secret/mail, pvc/media or port/8080; '' clears the list.",
+)
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait after the build.")
 @with_change_options
 @with_cluster
@@ -224,6 +230,7 @@ def deploy(
     file: tuple[str, ...],
     profile: tuple[str, ...],
     service: str | None,
+    allow: tuple[str, ...],
     timeout: str,
 ) -> None:
     """Build a directory or branch and serve it over HTTPS.
@@ -283,7 +290,9 @@ def deploy(
             no_cache=no_cache,
             write_dockerfile=write_dockerfile,
         ),
-        compose=ComposeFlags(files=parse_list(file), profiles=parse_list(profile), service=service),
+        compose=ComposeFlags(
+            files=parse_list(file), profiles=parse_list(profile), service=service, allow=parse_list(allow)
+        ),
         git=GitFlags(
             location=GitLocation(
                 url=url,

@@ -46,7 +46,10 @@ def follow_request(request: DeployRequest, release: ReleaseRequest) -> FollowReq
 
 def _compose_options(flags: ComposeFlags) -> ComposeOptions | None:
     options = ComposeOptions(
-        files=_with_removal(flags.files), profiles=_with_removal(flags.profiles), service=flags.service or ""
+        files=_with_removal(flags.files),
+        profiles=_with_removal(flags.profiles),
+        service=flags.service or "",
+        allow=_with_removal(flags.allow),
     )
     return None if options == ComposeOptions() else options
 

@@ -5,6 +5,7 @@ An option that the application remembers is None if it was omitted, and empty if
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -17,6 +18,10 @@ from orchestr8.applications.git_release import GitLocation, SecretKey
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.applications.builds.secrets import BuildSecret
+
+_ALLOWANCE = re.compile(
+    r"(?:secret|configmap|pvc|database)/[a-z0-9-]{1,63}|(?:node)?port/[1-9][0-9]{0,4}(?:/udp|/sctp)?"
+)
 
 
 class BuildFlags(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +43,7 @@ class ComposeFlags(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...] | None = None
     profiles: tuple[str, ...] | None = None
     service: str | None = None
+    allow: tuple[str, ...] | None = None
 
 
 class GitFlags(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,7 +95,12 @@ def check_source(request: DeployRequest, *, is_dry_run: bool) -> None:
             raise click.UsageError(f"{flag} must not be empty")
     _refuse(
         "a directory or an image: specify the URL of a git repository",
-        {**branch_options, "--previews": git.previews is not None, "--max-previews": git.max_previews},
+        {
+            **branch_options,
+            "--previews": git.previews is not None,
+            "--max-previews": git.max_previews,
+            "--allow": request.compose.allow is not None,
+        },
     )
     if request.compose.files:
         _refuse("a Compose file", {"--image": image, "--dockerfile": request.build.dockerfile})
@@ -162,6 +173,11 @@ def _check_branch(request: DeployRequest, *, is_dry_run: bool) -> None:
     )
     if is_dry_run:
         raise click.UsageError("--dry-run does not apply to a git URL: preview a checkout with `orchestr8 deploy DIR`")
+    for each in (each for each in request.compose.allow or () if not _ALLOWANCE.fullmatch(each)):
+        raise click.UsageError(
+            f"--allow {each!r}: write secret/NAME, configmap/NAME, pvc/NAME, database/NAME, port/NUMBER or "
+            "nodeport/NUMBER, with /udp after a UDP port"
+        )
     every_seconds = request.git.location.every_seconds
     if every_seconds is not None and every_seconds < limits.SOURCE_EVERY_SECONDS_MIN:
         raise click.UsageError(

@@ -62,6 +62,7 @@ def _source_lines(source: ApplicationSource) -> Iterator[str]:
         "--profile": compose.profiles,
         "--env-file": compose.env_files,
         "--service": [compose.service],
+        "--allow": compose.allow,
     }
     words = [word for flag, values in options.items() for each in values if each for word in (flag, each)]
     yield shlex.join(words + ["--local"] * build.local)

@@ -82,8 +82,8 @@ async function containerForm(page, origin, originFields, readImage) {
       originFields,
       fieldRow(field("Name", name), field("Namespace", namespace)),
       fieldRow(field("Port", port, "The port on which the container listens."), field("Host name", host, HOST_HINT)),
-      field("Variables", env, "One NAME=value per line. Everyone who can view the namespace can read them."),
-      field("Secret variables", secrets, "They are stored in a Secret, which viewers cannot read."),
+      field("Variables", env, "One NAME=value per line. Viewers see their names, but not their values."),
+      field("Secret variables", secrets, "Like those of an env file: viewers do not see their names either."),
       field("Existing Secrets", envSecrets, "Optional names. Each of their keys becomes a variable."),
       fieldRow(
         field("Database", database, "Optional. A name from the Databases page."),

@@ -8,6 +8,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.operation import BAD_OPTION
 from orchestr8.applications.boundary import application_of
@@ -30,11 +32,13 @@ from orchestr8.applications.image_volumes import (
 from orchestr8.applications.objects import (
     VOLUME_NAME,
     ApplicationVolume,
+    DeployOptions,
     Document,
     SpecEdit,
     claim_name,
     main_container,
 )
+from orchestr8.applications.plain_variables import exposed_variables
 from orchestr8.applications.plan import PlannedWorkload, ReleasePlan, Removal, object_key
 from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.applications.release_request import (
@@ -61,6 +65,7 @@ from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoS
 from orchestr8.master.applications.steps.migration import StopDeployment
 from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.state.application_members import find_application
 
 
 class ContainerPlanner(Planner):
@@ -93,8 +98,9 @@ class ContainerPlanner(Planner):
     async def plan(self) -> ReleasePlan:
         request = self._with_image()
         app = replace(request.application, volume=await self._given_volume())
-        request = replace(request, application=app)
         live = await self.api.find_each(object_names(app.name, app.volume))
+        app = self._with_exposed_variables(app, live.get("Deployment"))
+        request = replace(request, application=app)
         before, existing = live.get("Deployment"), {object_key(each): each for each in live.values()}
         declared, ephemeral = self._volume_paths(before)
         if before:
@@ -208,6 +214,16 @@ class ContainerPlanner(Planner):
         names = object_names(plan.main, self.request.application.volume)
         live = {kind: each for (kind, name), each in plan.live.items() if names.get(kind) == name}
         return plan_warnings(self._with_image(), checked, live, self._facts)
+
+    def _with_exposed_variables(self, app: DeployOptions, deployment: Document | None) -> DeployOptions:
+        """Repeat the `-e` options of an earlier version, which moves their values into a Secret."""
+        may_use = (Attributes(verb, resource="secrets", namespace=app.namespace) for verb in ("get", "create"))
+        if deployment is None or (app.edit and app.edit.public_env is not None) or not all(map(self.api.may, may_use)):
+            return app  # an edit changes nothing but its own fields
+        stored = find_application(self.api.view, app.namespace, app.name)
+        exposed = exposed_variables(deployment, codec.to_builtins(stored.obj) if stored else None)
+        replaced = {*app.unset_env, *app.secret_env, *app.databases}
+        return replace(app, env={name: text for name, text in exposed.items() if name not in replaced} | app.env)
 
     def _with_image(self) -> ReleaseRequest:
         app, image, details = self.request.application, self.inputs.image, self.inputs.details

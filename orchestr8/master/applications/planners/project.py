@@ -15,6 +15,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.boundary import Ref
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import RunningPins
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.applications.names import PROJECT_LABEL, object_name
@@ -26,6 +27,7 @@ from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
 from orchestr8.compose.cluster_inputs import RECREATED
 from orchestr8.compose.convert import ConvertedProject
+from orchestr8.compose.coolify.generated import GENERATED_FOR
 from orchestr8.compose.file_versions import REVISION_KINDS, files_of_revisions
 from orchestr8.compose.for_release import ConversionRequest, ProjectConversion
 from orchestr8.compose.from_docker.images import DOCKER_STOPPED, imports_name
@@ -53,6 +55,7 @@ from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.pushed_hosts import check_pushed_hosts, rerouted_hosts
+from orchestr8.master.sources.pushed_uses import check_pushed_uses
 from orchestr8.master.state.boundaries import boundaries_in
 
 _KINDS = (*WORKLOAD_KINDS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
@@ -83,6 +86,9 @@ class ProjectPlanner(StoredPlanner):
         if session is not None and session.checkout is not None:
             routes = [*conversion.route_objects, *conversion.objects.objects]
             check_pushed_hosts(api.view, api.namespace, rerouted_hosts(routes, self._live))
+            check_pushed_uses(
+                api.view, api.namespace, session.name, source.name, session.checkout, conversion, self._live
+            )
         self.inputs = replace(self.inputs, outdated_imports=conversion.outdated_imports, project=ReleasePlan())
         if session is not None and up.only_pull:
             await (await ProjectImages.read(session, source.name, conversion.objects)).pull(
@@ -122,7 +128,12 @@ class ProjectPlanner(StoredPlanner):
         live = await self.api.find_each(dict(map(object_key, plan.site)))
         site = [frontend.updated_object(each, live.get(each["kind"]), plan.hosts) for each in plan.site]
         plan = replace(plan, site=site, live={object_key(each): each for each in live.values()})
-        return await with_databases(self.api, plan, self.inputs)
+        plan = await with_databases(self.api, plan, self.inputs)
+        assert self.request.project is not None
+        for each in (each for each in plan.shared if each["kind"] == "Secret" and object_key(each) not in plan.live):
+            if DATABASE_LABEL in (labels := each["metadata"]["labels"]):  # a later commit may use it after an undo
+                labels[GENERATED_FOR] = label_value(self.request.project.name)
+        return plan
 
     def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
         """The project loses its new services. A removed Job runs again with the next deploy."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.upgrade_gate import node_versions
+from orchestr8.api.cluster.upgrade_gate import Feature, node_versions, require_upgraded
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -22,6 +22,7 @@ from orchestr8.applications.update import CLAIM
 from orchestr8.compose.bind_sources import BindNodes
 from orchestr8.compose.convert import ExternalObject
 from orchestr8.compose.for_release import ProjectConversion
+from orchestr8.compose.hidden_values import has_hidden_action
 from orchestr8.compose.live import annotation, claims_apart
 from orchestr8.compose.objects import BIND_SOURCE, label_value
 from orchestr8.errors import Conflict, NotFound
@@ -63,6 +64,8 @@ async def check_conversion(api: RequesterApi, conversion: ProjectConversion, liv
     """Make the checks that need no image."""
     for external in conversion.objects.externals:
         await _check_external(api, external)
+    if any(map(has_hidden_action, conversion.objects.containers.values())):
+        require_upgraded(Feature.HIDDEN_WORDS, node_versions(each for each in api.view.list(Node) if each.is_ready))
     pods = (as_object(each).spec.template.spec for key, each in live.items() if key[0] in WORKLOAD_KINDS)
     for path in (volume.host_path.path for each in pods for volume in each.volumes if volume.host_path):
         if path in conversion.template.directories:

@@ -7,11 +7,14 @@ Failure".
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 import trio
 
 from orchestr8.api.pods.pod import Container, LifecycleHandler, Pod
 from orchestr8.util.clock import Clock
+from orchestr8.worker.agent.environment import Lookup
 from orchestr8.worker.agent.host.base import Host, ProbeFailed
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, decision, sync
@@ -40,9 +43,12 @@ _FILES_KEPT = 3  # files are reused round-robin by the retained attempts and the
 class ContainerSteps:
     """Executes the steps for an existing container, including its lifecycle hooks."""
 
-    def __init__(self, host: Host, runtime: Runtime, clock: Clock, record_event: RecordPodEvent) -> None:
+    def __init__(
+        self, host: Host, runtime: Runtime, lookup: Callable[[], Lookup], clock: Clock, record_event: RecordPodEvent
+    ) -> None:
         self._host = host
         self._runtime = runtime
+        self._lookup = lookup
         self._clock = clock
         self._record_event = record_event
 
@@ -78,7 +84,7 @@ class ContainerSteps:
         hook = container.lifecycle.post_start if container.lifecycle is not None else None
         if hook is not None and state.phase is ContainerPhase.RUNNING:
             try:
-                await self._run_hook(hook, container, step.container_id, observed)
+                await self._run_hook(hook, pod, container, step.container_id, observed)
             except ProbeFailed as error:
                 message = f"PostStartHook failed: {error.message}"
                 self._record_event(pod, "Warning", "FailedPostStartHook", message, container.name)
@@ -132,7 +138,7 @@ class ContainerSteps:
             return False
         try:
             with trio.move_on_at(step.deadline):
-                await self._run_hook(hook, container, step.container_id, observed)
+                await self._run_hook(hook, pod, container, step.container_id, observed)
         except ProbeFailed as error:
             self._record_event(
                 pod, "Warning", "FailedPreStopHook", f"PreStopHook failed: {error.message}", container.name
@@ -140,9 +146,10 @@ class ContainerSteps:
         return True
 
     async def _run_hook(
-        self, hook: LifecycleHandler, container: Container, container_id: str, observed: ObservedPod
+        self, hook: LifecycleHandler, pod: Pod, container: Container, container_id: str, observed: ObservedPod
     ) -> None:
-        await run_handler(hook, container, container_id, ip=observed.ip, host=self._host, runtime=self._runtime)
+        host, runtime, lookup = self._host, self._runtime, self._lookup()
+        await run_handler(hook, pod, container, container_id, ip=observed.ip, host=host, runtime=runtime, lookup=lookup)
 
     async def _observe(self, pod: Pod, state: RuntimeContainer) -> ObservedChange:
         seconds = self._clock.monotonic_seconds()

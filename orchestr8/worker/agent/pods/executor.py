@@ -67,7 +67,9 @@ class StepExecutor:
         self._runtime = context.runtime
         self._pod = PodSteps(context, node, uid, self.record_event)
         self._creation = CreateStep(context, node, self.record_event)
-        self._containers = ContainerSteps(context.host, context.runtime, context.clock, self.record_event)
+        self._containers = ContainerSteps(
+            context.host, context.runtime, context.assignments, context.clock, self.record_event
+        )
         self._images = ImageStep(
             node.images, context.runtime.images, context.assignments, context.clock, self.record_event, show
         )

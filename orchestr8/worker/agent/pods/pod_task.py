@@ -376,7 +376,10 @@ class PodTask:
         ip, host, runtime = self._observed.ip, self._context.host, self._context.runtime
         with raising(ProbeErrored, "a probe", ProbeFailed, pod=self.name):
             try:
-                await run_handler(probe, container, container_id, ip=ip, host=host, runtime=runtime)
+                lookup = self._context.assignments()
+                await run_handler(
+                    probe, self.pod, container, container_id, ip=ip, host=host, runtime=runtime, lookup=lookup
+                )
             except ProbeFailed as error:
                 if port := refused_startup_port(probe, container, error):
                     await self._explain_closed_port(container, port, error)

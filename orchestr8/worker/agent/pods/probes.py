@@ -18,12 +18,13 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.closed_port import without_ports
-from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, PodStatus, Probe
+from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, Pod, PodStatus, Probe
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
 from orchestr8.util.async_programs import in_background
 from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
 from orchestr8.util.wakeup import cancel_after_running
+from orchestr8.worker.agent.environment import ConfigMissing, Lookup, with_hidden_words
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.volumes.freezer import until_paused
 from orchestr8.worker.agent.pods.observed import ProbeState
@@ -290,7 +291,15 @@ def _timeout_error(seconds: float, deadline: float) -> ProbeFailed:
 
 
 async def run_handler(
-    action: Probe | LifecycleHandler, container: Container, container_id: str, *, ip: str, host: Host, runtime: Runtime
+    action: Probe | LifecycleHandler,
+    pod: Pod,
+    container: Container,
+    container_id: str,
+    *,
+    ip: str,
+    host: Host,
+    runtime: Runtime,
+    lookup: Lookup,
 ) -> None:
     """Run a probe or hook, and raise ProbeFailed if it fails.
 
@@ -298,7 +307,11 @@ async def run_handler(
     """
     if action.exec is not None:
         timeout_seconds = (action.timeout_seconds or 1) if isinstance(action, Probe) else math.inf
-        await _exec(action.exec.command, container_id, runtime, timeout_seconds)
+        try:
+            command = with_hidden_words(action.exec.command, pod, container, lookup)
+        except ConfigMissing as error:
+            raise ProbeErrored(error.message) from error
+        await _exec(command, container_id, runtime, timeout_seconds)
     elif action.http_get is not None:
         await _http_get(action.http_get, container, ip, host)
     elif action.tcp_socket is not None:

@@ -58,8 +58,8 @@ async def test_child_process_loads_the_project_from_the_commit_and_the_given_var
     project, sources = unpack(loaded.bundle)
     assert (project.name, list(project.services), loaded.hosts) == ("shop", ["cache", "web"], ("shop.test",))
     assert project.services["web"]["environment"] == {"SEEN": "red big []"}
-    (mounted,) = (each for each in convert(project, sources).objects if each["kind"] == "ConfigMap")
-    assert list(mounted["data"].values()) == ["text"]
+    (mounted,) = (each for each in convert(project, sources).objects if each["metadata"]["name"] == "web-conf")
+    assert (mounted["kind"], list(mounted["data"].values())) == ("Secret", ["dGV4dA=="])  # text
 
 
 @pytest.mark.parametrize("way", ["{home}", "../home", "~", "./absolute", "./relative"])

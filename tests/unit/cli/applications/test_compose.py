@@ -341,7 +341,6 @@ async def test_each_revision_keeps_its_env_files_secrets_and_configs(is_from_rel
         spec, state = template["spec"], shop.state("shop")
         names = [f"Secret/{spec['containers'][0]['envFrom'][0]['secretRef']['name']}"]
         names += [f"Secret/{each['secret']['secretName']}" for each in spec["volumes"] if "secret" in each]
-        names += [f"ConfigMap/{each['configMap']['name']}" for each in spec["volumes"] if "configMap" in each]
         return [value for name in names for value in state[name]["data"].values()]
 
     async def up_with(value: str) -> dict:
@@ -363,8 +362,8 @@ async def test_each_revision_keeps_its_env_files_secrets_and_configs(is_from_rel
         spec = {key: good[key] for key in ("selector", "template")}
         await shop.api.request("POST", sets, {"metadata": metadata, "spec": spec})
         bad = await up_with("bad")
-        assert values(good["template"]) == ["Z29vZA==", "Z29vZA==", "good"]
-        assert values(bad["template"]) == ["YmFk", "YmFk", "bad"]
+        assert values(good["template"]) == ["Z29vZA=="] * 3
+        assert values(bad["template"]) == ["YmFk"] * 3
         await shop.api.request("DELETE", f"{sets}/web-1")
         assert [each.split()[-1] for each in await shop.changes("up")] == ["deleted"] * 3
 
