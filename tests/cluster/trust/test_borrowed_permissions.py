@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from orchestr8.api.application import API_VERSION
 from orchestr8.master.sources.record import key_of
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
@@ -27,7 +28,7 @@ def refusal(cluster: Cluster, *arguments: str) -> str:
 
 @pytest.mark.cannot("have a refused or failed edit of an Application released in another user's name")
 @pytest.mark.cannot("have automatic updates run with the permissions of an earlier deployer")
-def test_an_editors_fields_are_released_only_in_the_editors_name(cluster: Cluster) -> None:
+def test_an_editors_fields_are_released_only_in_the_editors_name(cluster: Cluster, tmp_path) -> None:
     def patch(**spec: object) -> list[str]:
         return ["patch", "applications", "shop", "-n", own.name, "--type=merge", "-p", json.dumps({"spec": spec})]
 
@@ -35,7 +36,7 @@ def test_an_editors_fields_are_released_only_in_the_editors_name(cluster: Cluste
         generation = json.loads(cluster.kubectl(*arguments, "-o", "json"))["metadata"]["generation"]
         return until(
             "the release has ended",
-            lambda: cluster.api.get(path)["status"]["currentRelease"],
+            lambda: cluster.api.get(path)["status"].get("currentRelease", {}),
             holds=lambda each: each.get("generation") == generation and each["phase"] in ("Succeeded", "Failed"),
             seconds=180,
         )["phase"]
@@ -44,18 +45,30 @@ def test_an_editors_fields_are_released_only_in_the_editors_name(cluster: Cluste
         path = f"/apis/ops.orchestr8.io/v1/namespaces/{own.name}/applications/shop"
         cluster.kubectl("create", "rolebinding", "kim", "--clusterrole=edit", "--user=kim", "-n", own.name)
         deploy = ["deploy", "--name=shop", f"--image={WEB}", "-n", own.name]
-        cluster.cli(*deploy, "--every=1h")
-        cluster.kubectl("scale", "deployment", "shop", "--replicas=0", "-n", own.name)  # pods would only cost time
+        spec = {
+            "source": {"image": WEB},
+            "replicas": 0,
+            "updates": {"everySeconds": 3_600},
+        }  # pods would only cost time
+        manifest = {"apiVersion": API_VERSION, "kind": "Application", "metadata": {"name": "shop"}, "spec": spec}
+        (file := tmp_path / "shop.json").write_text(json.dumps(manifest))
+        assert release("apply", "-f", str(file), "-n", own.name) == "Succeeded"
         assert "every automatic update would fail" in refusal(cluster, *deploy, "--as=kim")
         cluster.cli(*deploy, "--every=0", "--as=kim")
         assert "spec.rehearse needs" in refusal(cluster, *patch(rehearse=True), "--as=kim")
 
-        assert release(*patch(env={"KIM": marker("edit")}, envFrom=["late"]), "--as=kim") == "Failed"
-        cluster.kubectl("create", "secret", "generic", "late", "-n", own.name)
+        assert release(*patch(env={"KIM": marker("edit")}, releaseCommand="exit 1"), "--as=kim") == "Failed"
         assert release(*patch(env={"ANN": "1"})) == "Succeeded"
         assert marker("edit") not in str(own.objects("Deployment"))
-        until("the edit is discarded", lambda: "envFrom" not in cluster.api.get(path)["spec"], holds=bool)
-        assert release(*patch(env={"KIM": marker("edit")}, envFrom=["late"]), "--as=kim") == "Succeeded"
+        until("the edit is discarded", lambda: "releaseCommand" not in cluster.api.get(path)["spec"], holds=bool)
+
+        # A colleague's kubectl sends only what differs from the failed edit, but the whole manifest is released.
+        spec |= {"updates": {"everySeconds": 0}, "env": {"KIM": marker("edit")}, "releaseCommand": "exit 2"}
+        file.write_text(json.dumps(manifest))
+        assert release("apply", "-f", str(file), "-n", own.name, "--as=kim") == "Failed"
+        spec["releaseCommand"] = "true"
+        file.write_text(json.dumps(manifest))
+        assert release("apply", "-f", str(file), "-n", own.name) == "Succeeded"
         assert marker("edit") in str(own.objects("Deployment"))
 
 

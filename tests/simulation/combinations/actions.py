@@ -25,6 +25,7 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.applications.recording import is_unsettled
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
 from tests.simulation.combinations.discards import Discard
 from tests.simulation.combinations.neighbours import APPLICATIONS, EVERYTHING, HOSTS
@@ -194,7 +195,8 @@ async def foreign_edit(owner: Owner, app: str, outcome: str) -> None:
         owner.report("an editor may turn on rehearsals")
     await trio.sleep(5)
     await owner.attempt(f"{patch} '{json.dumps({'spec': {'env': {'EDITED_AT': f'{trio.current_time():.0f}'}}})}'")
-    await trio.sleep(1)
+    await owner.wait_for_operations()
+    await owner.wait_until(lambda: not is_unsettled(owner.cluster.view, NAMESPACE, app), 120)
     await owner.wait_for_operations()
     releases = operations_in(owner.cluster.view, NAMESPACE)
     failures = [each.status.message for each in releases if each.status.requester.user != "editor"]
