@@ -120,7 +120,8 @@ def record_step(
     spec = synchronized(app.spec, with_options(spec, request))
     if spec.updates.every_seconds:
         status = replace(status, updater=concealed_updater(view, app, user, uid))
-    changed = app.with_status(status).with_observed_spec(spec)
+    assert created is not None
+    changed = app.with_status(status).with_observed_spec(spec).with_readiness(created)
     if not seen.workloads:  # if the release fails, only its author may build on the spec and the kept options
         changed = with_writer(view, changed, user, [WHOLE_SPEC])
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))

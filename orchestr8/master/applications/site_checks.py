@@ -15,11 +15,21 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from orchestr8.api.application import DEGRADED, DOWN, HEALTHY, HIGH_ERROR_RATE, STOPPED, STORED_KIND, SiteFailure
+from orchestr8.api.application import (
+    DEGRADED,
+    DOWN,
+    HEALTHY,
+    HIGH_ERROR_RATE,
+    RELEASING,
+    STOPPED,
+    STORED_KIND,
+    SiteFailure,
+)
 from orchestr8.api.cluster.drain import DRAIN
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, dependent_holds, held_services
 from orchestr8.api.network.service import EndpointSlice
+from orchestr8.api.operation import DATABASE_UPGRADE, REWIND
 from orchestr8.api.operation import STORED_KIND as OPERATION_KIND
 from orchestr8.applications import site_check, site_health
 from orchestr8.applications.boundary import application_of
@@ -45,6 +55,7 @@ _TICK_SECONDS = site_health.RECHECK_SECONDS
 _TRAFFIC_TICKS = 3  # unless a site's requests are failing
 _CHECKS_MAX, _CHECKS_PER_NAMESPACE = 64, 40  # at a time, so that sites which hang leave streams for everything else
 _HOSTS_PER_APPLICATION, _PROXIES_TRIED = 20, 3
+_NO_POD = 503  # from the proxy, which a release that stops the application causes on purpose
 _SITE_KINDS = frozenset({STORED_KIND, OPERATION_KIND, *summaries.KINDS})
 _SiteKey = tuple[str, str]  # the namespace and the host
 
@@ -59,11 +70,17 @@ class _Site(NamedTuple):
     failures: tuple[SiteFailure, ...]
     has_outage: bool
     has_tls: bool
+    has_run: bool = False
 
     @property
     def is_judged(self) -> bool:
-        """Return False during planned work, which can end a failure but not start one."""
+        """Return False during releases and other planned work."""
         return self.health in (HEALTHY, DEGRADED, DOWN)
+
+    @property
+    def should_answer(self) -> bool:
+        """A release may build or wait for a long time, during which the previous one must still serve."""
+        return self.is_judged or (self.health == RELEASING and self.has_run)
 
     def failure(self, *, of_requests: bool) -> SiteFailure | None:
         return next((each for each in self.failures if (each.reason == HIGH_ERROR_RATE) == of_requests), None)
@@ -96,7 +113,7 @@ def _find_sites(view: View) -> dict[_SiteKey, _Site]:
                 meta, status = app.obj.metadata, app.status
                 failures = tuple(each for each in status.site_failures if each.host == host)
                 site = _Site(meta.name, meta.uid, status.health, status.reason, failures, has_outage, has_tls)
-                sites[namespace, host] = site
+                sites[namespace, host] = site._replace(has_run=bool(status.version))
             elif has_outage:
                 sites.setdefault((namespace, host), _Site("", "", "", "", (), has_outage, has_tls))
     return sites
@@ -175,7 +192,7 @@ class _SiteChecker:
         due = [each for each in self._watches.items() if each[1].checks.due_at <= now + _TICK_SECONDS / 2]
         for key, watch in sorted(due, key=lambda each: each[1].checks.due_at):
             site = watch.site
-            is_wanted = site.is_judged or site.has_outage or (site.failures and site.health != STOPPED)
+            is_wanted = site.should_answer or site.has_outage or (site.failures and site.health != STOPPED)
             if is_wanted and not watch.is_checking and free and running[key[0]] < _CHECKS_PER_NAMESPACE:
                 free, running[key[0]] = free - 1, running[key[0]] + 1
                 yield key, watch
@@ -184,14 +201,16 @@ class _SiteChecker:
         with ErrorBoundary("the check of a site", site="/".join(key)):
             site, started = watch.site, trio.current_time()
             watch.checks.due_at = started + site_health.CHECK_SECONDS  # in case of an unexpected error
+            was_held = watch.checks.is_suspect and _may_be_held(self._deps.store.view(), key[0])
             results = await self._request(key, watch)
-            found = site_health.failure_of(key[1], results)
-            is_excused = not (site.is_judged and watch.site.is_judged) and not watch.checks.failure
-            if not results or (found and is_excused):
+            found, is_judged = site_health.failure_of(key[1], results), site.is_judged and watch.site.is_judged
+            is_planned = not is_judged and (_NO_POD in results.values() or not watch.site.should_answer)
+            if not results or (found and is_planned and not watch.checks.failure):
                 watch.checks.excuse(started)
             else:
-                is_held = site_check.NO_RESPONSE in results.values() and _may_be_held(self._deps.store.view(), key[0])
-                patience = site_health.CONFIRM_SECONDS + HOLD_SECONDS_MAX * is_held
+                hangs = site_check.NO_RESPONSE in results.values()
+                is_held = hangs and (was_held or _may_be_held(self._deps.store.view(), key[0]))
+                patience = site_health.CONFIRM_SECONDS + HOLD_SECONDS_MAX * (is_held or not is_judged)
                 watch.checks.add(found, started, trio.current_time(), patience)
             watch.proxy_turn += not watch.checks.is_suspect
             if site.has_outage and results and found is None:
@@ -247,8 +266,10 @@ def _failure_step(key: _SiteKey, watch: _Watch, view: View) -> TransactionStep |
 
 
 def _may_be_held(view: View, namespace: str) -> bool:
-    """The leases with which operations hold requests are not stored, so any operation at work may have one."""
-    slices = view.list(EndpointSlice, namespace)
-    working = (each for each in unfinished_requests(view) if each.status.uses)
-    is_leased = any(each.namespace == namespace or each.spec.type == DRAIN for each in working)
+    """The leases with which these operations hold requests are not stored."""
+    slices, working = view.list(EndpointSlice, namespace), unfinished_requests(view)
+    is_leased = any(
+        each.spec.type == DRAIN or (each.namespace == namespace and each.spec.type in (DATABASE_UPGRADE, REWIND))
+        for each in working
+    )
     return is_leased or bool(held_services(slices) or dependent_holds(slices))

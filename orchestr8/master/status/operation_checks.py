@@ -32,7 +32,7 @@ from orchestr8.api.operation import (
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, claims_tied_to, uses_claim
-from orchestr8.applications.site_check import ProxyResult, is_answer, is_server_error
+from orchestr8.applications.site_check import NO_RESPONSE, ProxyResult, is_answer, is_server_error
 from orchestr8.master.access.lost_requesters import is_cancelled
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.ingress.outages import end_outage
@@ -125,11 +125,18 @@ async def describe_outages(run: OperationRun, repair: str, known_hosts: Iterable
 
 
 async def describe_earlier_failures(run: OperationRun, hosts: Iterable[str]) -> str:
-    """Describe the sites that failed before the operation and still do. It may have added a cause of its own."""
+    """Describe the sites that failed before the operation and still do, and those that hang.
+
+    The operation may have added a cause of its own.
+    """
     served = run.operation.status.served or ServedBefore()
-    results = await _probe_sites(run, sorted(set(hosts) - set(served.hosts))[:_SITES_MAX], _probe_once)
-    failing = (each for each in results.items() if is_server_error(each[1]))
-    return ". ".join(f"The site {host} was already down, and responds with {status}" for host, status in failing)
+    sentences = []
+    for host, result in (await _probe_sites(run, sorted(set(hosts))[:_SITES_MAX], _probe_once)).items():
+        if result == NO_RESPONSE:
+            sentences.append(f"The site {host} may be down: it did not respond within {_FIRST_REQUEST_SECONDS:.0f} s")
+        elif is_server_error(result) and host not in served.hosts:
+            sentences.append(f"The site {host} was already down, and responds with {result}")
+    return ". ".join(sentences)
 
 
 def _check_keeps_repair(view: View, operation: Operation) -> None:
@@ -239,7 +246,7 @@ async def _probe_sites(
 async def _probe_once(run: OperationRun, host: str) -> ProxyResult | None:
     with trio.move_on_after(_FIRST_REQUEST_SECONDS):
         return await probe_site(run.deps, run.operation.namespace, host)
-    return None
+    return NO_RESPONSE
 
 
 async def _probe_patiently(run: OperationRun, host: str) -> ProxyResult | None:

@@ -15,24 +15,28 @@ from tests.simulation.combinations.sites import Site
 
 BREAK_SECONDS, REPAIR_SECONDS = 90, 30
 _SLOW_SECONDS = 5
+_CONFIRM_SECONDS = 30  # after an operation, which may have held the checks
 
 
 async def watch_health(owner: Owner) -> None:
     """A site that has long failed must not be Healthy, and one that has long answered must not be Down."""
-    led_since = trio.current_time()
+    led_since = worked_at = trio.current_time()
     while True:
         await trio.sleep(2)
         if not all(each.running for each in owner.world.masters.values()):
             led_since = math.inf
             continue
         led_since = min(led_since, now := trio.current_time())
+        worked_at = now if owner.unfinished() else worked_at
         for site in owner.live_sites():
             if (app := find_application(owner.cluster.view, site.namespace, site.app)) is None or not site.requests:
                 continue
             health, watched = app.status.health, now - max(led_since, site.requests[0].sent_at)
-            if health == HEALTHY and watched > BREAK_SECONDS and not _has_answered_since(site, now - BREAK_SECONDS):
+            is_known = watched > BREAK_SECONDS and now - worked_at > _CONFIRM_SECONDS
+            if health == HEALTHY and is_known and not _has_answered_since(site, now - BREAK_SECONDS):
                 owner.report("untrue status: Healthy, but the site fails", site.host)
-            if health == DOWN and watched > REPAIR_SECONDS and not _has_failed_since(site, now - REPAIR_SECONDS):
+            quiet = min(watched, now - owner.proxies.failed_at.get(site.host, -math.inf))
+            if health == DOWN and quiet > REPAIR_SECONDS and not _has_failed_since(site, now - REPAIR_SECONDS):
                 owner.report("untrue status: Down, but the site answers", f"{site.host}: {app.status.message}")
 
 

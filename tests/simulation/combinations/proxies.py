@@ -42,6 +42,7 @@ class Proxies:
         self._world, self._programs, self._home = world, programs, home
         self._routes: dict[bytes, Routes] = {}  # by the version of the configuration that was rendered from them
         self.logged: dict[str, tuple[str, str]] = {}  # the host and status of each request, by its ID
+        self.failed_at: dict[str, float] = {}  # when `count_requests` has last added an error, by host
         self._holds: dict[str, str] = {}  # the file, by the proxy's pod
         self._in_flight = Counter[tuple[str, str]]()  # by the proxy's pod and the cluster IP
         world.web = AsyncMock(side_effect=AssertionError("only the cluster's own CA may issue certificates"))
@@ -196,4 +197,6 @@ async def count_requests(owner, outcome, seconds):
     for _ in range(seconds):
         for _ in range(20):
             owner.proxies._count(proxy, host, backend, outcome)
+        if outcome != OK:
+            owner.proxies.failed_at[host] = trio.current_time()
         await trio.sleep(1)

@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.cli.output.failures import TIMED_OUT
 from orchestr8.master.state.application_members import find_application
 from orchestr8.pki import ca, certificates
@@ -27,15 +28,15 @@ BREAK_SECONDS, REPAIR_SECONDS = 90, 30
 
 
 class Sites:
-    """The shop, which the tests break, and its neighbour. ``respond`` replaces the shop's handling of a request."""
+    """The shop, which the tests break, and its neighbour. ``respond`` handles the requests of ``broken``."""
 
     def __init__(self, owner):
         self.owner, self.cluster, self.respond, self.checks = owner, owner.cluster, None, 0
-        handle = owner.programs.handle
+        self.broken, handle = "shop", owner.programs.handle
 
         async def handle_or_fail(app, write):
             self.checks += not write
-            outcome = await self.respond(write) if self.respond and app.version.app == "shop" else None
+            outcome = await self.respond(write) if self.respond and app.version.app == self.broken else None
             return outcome or await handle(app, write)
 
         owner.programs.handle = handle_or_fail
@@ -119,6 +120,24 @@ async def test_a_quiet_site_that_fails_or_hangs_is_down(tmp_path, autojump_clock
             assert sites.cluster.view.revision == revision
             sites.respond = None
             await sites.recovers()
+
+
+async def test_a_site_that_hangs_during_a_long_release_is_reported(tmp_path, autojump_clock):
+    async def migrate_for_ever(command):
+        await command.terminated.wait()
+        return 1
+
+    async with two_sites(tmp_path) as sites:
+        sites.owner.programs._migrate = migrate_for_ever
+        version = sites.owner.images.new_version("wiki")
+        deploying = sites.cluster.start(descriptions.deploy_command(sites.owner.images, WIKI, version))
+        async with sites.without_alarm("wiki"):
+            await trio.sleep(70)
+        sites.broken, sites.respond = "wiki", hang
+        assert await sites.owner.wait_until(lambda: sites.status("wiki").remedy, BREAK_SECONDS + HOLD_SECONDS_MAX)
+        (problem,) = await sites.problems()
+        assert (sites.status("wiki").health, problem["reason"], problem["outage"]) == ("Releasing", "SiteDown", True)
+        assert "wiki.default.test may be down" in " ".join((await deploying.result()).output.split())
 
 
 async def test_real_requests_that_fail_count_although_the_front_page_answers(tmp_path, autojump_clock):
