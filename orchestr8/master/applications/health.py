@@ -124,8 +124,8 @@ class HealthJudge:
         for name in members.boundary.claims:
             claim = self._view.get(PersistentVolumeClaim, self._namespace, name)
             if claim is None or claim.metadata.deletion_timestamp:
-                remedy = f"orchestr8 revert pvc/{name} {where}"
-                yield Verdict(DEGRADED, CLAIM_MISSING, f"its claim was deleted. To keep the data: {remedy}", remedy)
+                remedy = f"orchestr8 revert pvc/{name} {where}  # keeps the data"
+                yield Verdict(DEGRADED, CLAIM_MISSING, f"its claim {name} was deleted", remedy)
         for name, volume in self._volumes():
             if (request := growth.read_request(volume)) and request.is_full:
                 remedy = f"orchestr8 why pvc/{name} {where}  # then enlarge the claim, or delete files"

@@ -314,6 +314,6 @@ async def test_the_advice_after_a_failed_edit_and_a_second_deploy_works(tmp_path
         await cluster.run("delete app shop")
         await cluster.run(deploy(cluster, "v2", "--volume /data --storage-class local"))
         await cluster.run("delete pvc shop-data --wait=false")
-        assert "orchestr8 revert pvc/shop-data" in (await settled(cluster, "Degraded")).status.message
+        assert "orchestr8 revert pvc/shop-data" in (await settled(cluster, "Degraded")).status.remedy
         assert "deployment/shop: shop:v2 → shop:v1" in await cluster.run("revert app/shop --yes")
         await cluster.wait_for("the first application is back", lambda: served(cluster) == ["v1", "v1"])

@@ -18,6 +18,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
     backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else status.data or "none"
     sections: dict[str, Iterable[str]] = {
         "Health": [status.health or "unknown", status.message],
+        "Next": [status.remedy],
         "URLs": status.urls,
         "Redirects": spec.redirects,
         "Source": _source_lines(spec.source),
