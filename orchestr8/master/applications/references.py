@@ -51,7 +51,7 @@ def _missing_options(api: RequesterApi, app: DeployOptions) -> Iterator[Operatio
     view = api.view
     for name in app.env_secrets:
         if view.stored("Secret", api.namespace, name) is None:
-            yield _no_object(api, "Secret", name)
+            yield _no_object(api, "Secret", name, ". Create it, or pass a file with --env-file instead of --env-from")
     for name in app.databases.values():
         secret = view.stored("Secret", api.namespace, name)
         is_managed = secret is not None and DATABASE_LABEL in secret.obj.metadata.labels
@@ -77,13 +77,14 @@ def _required_objects(spec: PodSpec) -> Iterator[tuple[str, str, str]]:
             yield "ConfigMap", volume.config_map.name or "", ""
 
 
-def _no_object(api: RequesterApi, kind: str, name: str) -> OperationFailed:
+def _no_object(api: RequesterApi, kind: str, name: str, advice: str = "") -> OperationFailed:
     hint = "" if api.has_namespace else f"orchestr8 create namespace {api.namespace} && "
     if kind == "Secret":
         hint += f"orchestr8 create secret generic {name} -n {api.namespace} --from-literal NAME=VALUE"
     else:
         hint += f"orchestr8 create configmap {name} -n {api.namespace} --from-literal NAME=VALUE"
-    return OperationFailed(f"{kind.lower()} {name} does not exist in namespace {api.namespace}", hint, NotFound.code)
+    message = f"{kind.lower()} {name} does not exist in namespace {api.namespace}{advice}"
+    return OperationFailed(message, hint, NotFound.code)
 
 
 def _no_database(api: RequesterApi, name: str) -> OperationFailed:

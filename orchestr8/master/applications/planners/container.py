@@ -51,7 +51,7 @@ from orchestr8.applications.release_request import (
 )
 from orchestr8.applications.update import CLAIM, object_names, with_volume
 from orchestr8.applications.variables import new_secrets
-from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound
+from orchestr8.errors import AlreadyExists, Conflict, Invalid
 from orchestr8.master.applications.build import build_image
 from orchestr8.master.applications.facts import find_image_facts, read_facts
 from orchestr8.master.applications.planners.base import Planner
@@ -109,12 +109,6 @@ class ContainerPlanner(Planner):
                 mounts = persistent_mounts(before["spec"]["template"]["spec"], main_container(before))
                 unmount(before, mounts.keys() & ephemeral)
         self._facts = facts = await read_facts(self.api, app, before, self.inputs.image_facts, self.inputs.random)
-        for name in app.env_secrets if facts.sources is not None else ():
-            if facts.source("Secret", name) is None:
-                hint = "" if self.api.has_namespace else f"orchestr8 create namespace {app.namespace} && "
-                hint += f"orchestr8 create secret generic {name} -n {app.namespace} --from-literal NAME=VALUE"
-                message = f"--env-from: secret {name} does not exist. Create it, or use --env-file FILE instead"
-                raise OperationFailed(message, hint, NotFound.code)
         try:
             objects = [*new_secrets(app, before, facts), *release_objects(request, live, facts)]
         except AlreadyExists as error:
