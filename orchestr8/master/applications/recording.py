@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from orchestr8.api.application import RELEASING, Application, ReleaseSummary
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import PENDING, Operation
-from orchestr8.applications.edited_fields import WHOLE_SPEC
+from orchestr8.applications.edited_fields import WHOLE_SPEC, changed_fields
 from orchestr8.applications.git_release import with_earlier_options, with_earlier_values
 from orchestr8.applications.origin import is_same_place
 from orchestr8.applications.release_request import ReleaseRequest
@@ -122,6 +122,7 @@ def record_step(
         status = replace(status, updater=concealed_updater(view, app, user, uid))
     assert created is not None
     changed = app.with_status(status).with_observed_spec(spec).with_readiness(created)
-    if not seen.workloads:  # if the release fails, only its author may build on the spec and the kept options
-        changed = with_writer(view, changed, user, [WHOLE_SPEC])
+    # Only its author may build on the release's spec and kept options, as an edit that corrects it does.
+    fields = changed_fields(synchronized(app.spec, seen.spec), spec) if seen.workloads else {WHOLE_SPEC}
+    changed = with_writer(view, changed, user, fields)
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
