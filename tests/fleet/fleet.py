@@ -14,12 +14,13 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry
 from tests.cluster.lab.images import push
 from tests.cluster.lab.inside import entered
-from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
+from tests.cluster.lab.lab import CLIENT_ADDRESS, REGISTRY, REGISTRY_HOST
 from tests.fleet import images
 from tests.fleet.applications import APPLICATIONS
 from tests.fleet.applications.application import Application
 from tests.fleet.shell import Shell
 from tests.support.backup.servers import Garage
+from tests.support.notifications.receivers import Webhook
 
 _MASTERS = ("h1", "h2", "h3")  # two of them are also workers, which is the least that survives the loss of a host
 SPARE_HOST = "h4"
@@ -34,6 +35,8 @@ class Fleet:
         self.applications = [each(self.shell, cleanup) for each in APPLICATIONS]
         key = cluster.masters[0].path_on_disk("/var/lib/orchestr8/master/pki/recovery.key")
         self.recovery_key = key.read_text()
+        self.alerts = cleanup.enter_context(Webhook(CLIENT_ADDRESS).serving())
+        self.viewer_kubeconfig = cluster.lab.directory / "viewer.kubeconfig"
 
     def __getitem__(self, name: str) -> Application:
         return next(each for each in self.applications if each.name == name)

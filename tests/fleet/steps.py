@@ -18,6 +18,8 @@ from tests.fleet import reports
 from tests.fleet.applications.application import Application
 from tests.fleet.applications.wagtail import BAD_MIGRATION
 from tests.fleet.fleet import SPARE_HOST, Fleet
+from tests.fleet.leaks import find_leaks
+from tests.fleet.markers import marker
 from tests.fleet.record import Fate, Kind
 
 Step = Callable[[Fleet], None]
@@ -49,8 +51,16 @@ def deploy(fleet: Fleet) -> None:
     keys = " ".join(f"--from-literal={name}={value}" for name, value in fleet.bucket.credentials.items())
     fleet.shell(f"orchestr8 create secret generic s3-keys -n kube-system {keys}")
     fleet.shell(f"orchestr8 backup target set '{fleet.bucket.address}' --secret s3-keys")
+    fleet.shell(f"orchestr8 notify add chat http://{fleet.alerts.place}/{marker('alert channel')}")
     fleet.for_each(lambda application: application.install())
     check(fleet)
+
+
+def search_for_secrets(fleet: Fleet) -> None:
+    """security.md: a viewer reads everything except Secrets."""
+    fleet.viewer_kubeconfig.write_text(fleet.shell("orchestr8 kubeconfig --viewer max", quiet=True))
+    leaks = find_leaks(fleet)
+    assert not leaks, "\n".join(leaks)
 
 
 # -- releases ---------------------------------------------------------------------------------------
@@ -307,6 +317,7 @@ def _allow_loss_since_backups(saved: dict[tuple[Application, Kind], float]) -> N
 # The second column says whether the short version, in CI, takes the step.
 STEPS: list[tuple[Step, bool]] = [
     (release_changes, True),
+    (search_for_secrets, True),
     (roll_back_and_change_an_option, False),
     (upgrade, False),
     (undo_a_migration_and_change_an_option, False),
@@ -321,4 +332,5 @@ STEPS: list[tuple[Step, bool]] = [
     (bring_the_host_back, False),
     (lose_everything, True),
     (release_changes, False),
+    (search_for_secrets, False),
 ]

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fleet import steps
+from tests.cluster.api import until
+from tests.fleet import faults, steps
 from tests.fleet.fleet import HOSTS, open_fleet
+from tests.fleet.leaks import find_leaks
+from tests.fleet.markers import marker
 from tests.fleet.record import Fate, Kind
 
 pytestmark = [
@@ -41,8 +44,27 @@ def test_checker_finds_a_lost_row_and_a_lost_file(fleet):
     row.fate = file.fate = Fate.GONE
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", faults.FAULTS)
+def test_fault_is_reported_with_its_cause_until_it_is_repaired(fleet, fault):
+    faults.break_and_repair(fleet, fault)
+    steps.check(fleet)
+
+
 @pytest.mark.parametrize(
     "step", [pytest.param(step, marks=() if is_short else pytest.mark.slow) for step, is_short in steps.STEPS]
 )
 def test_step(fleet, step):
     steps.take(fleet, step)
+
+
+@pytest.mark.slow
+def test_search_finds_a_planted_leak_and_alerts_do_not_spread_it(fleet):
+    blog, secret = fleet["blog"], marker("planted")
+    blog.run(f"create secret generic planted --from-literal=KEY={secret}")
+    blog.run("create deployment planted --image wordpress:6 --replicas 0 -- sh -c 'echo key=$KEY | base64; exit 1'")
+    blog.run("set env deploy/planted --from secret/planted")
+    blog.run("scale deploy/planted --replicas 1")
+    until("the crash is reported", lambda: str(fleet.alerts.got), holds=lambda got: "planted" in got, seconds=300)
+    (leak,) = find_leaks(fleet)
+    assert leak.startswith("planted in `logs planted-")

@@ -19,6 +19,7 @@ from tests.cluster.lab.host import Host
 from tests.cluster.lab.segment import PREFIX, LabFailed, Segment, run
 from tests.support.isolation import isolate
 
+CLIENT_ADDRESS = "10.77.0.1"  # where the hosts reach the servers of a test
 REGISTRY_HOST = "registry"
 REGISTRY = "registry.lab:5000"
 _OUTSIDE = "outside"  # the cgroup of processes that run on the segment itself

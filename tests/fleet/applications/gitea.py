@@ -13,6 +13,7 @@ from tests.cluster.api import until
 from tests.cluster.lab.images import Image
 from tests.fleet import images
 from tests.fleet.applications.application import PASSWORD, USER, Application, expect
+from tests.fleet.markers import marker
 
 _DOWNLOAD = """
 debian layers/system passwd,tzdata,git,s6
@@ -47,10 +48,12 @@ services:
       - GITEA__database__HOST=db:5432
       - GITEA__database__NAME=gitea
       - GITEA__database__USER=gitea
-      - GITEA__database__PASSWD=gitea
+      - GITEA__database__PASSWD=${{DB_PASSWORD}}
       - GITEA__api__DEFAULT_PAGING_NUM={edition}
+    env_file: mail.env
     volumes:
       - ./gitea:/data
+      - ./settings.ini:/etc/settings.ini:ro
       - /etc/timezone:/etc/timezone:ro
       - /etc/localtime:/etc/localtime:ro
     ports:
@@ -63,12 +66,12 @@ services:
     restart: always
     environment:
       - POSTGRES_USER=gitea
-      - POSTGRES_PASSWORD=gitea
+      - POSTGRES_PASSWORD=${{DB_PASSWORD}}
       - POSTGRES_DB=gitea
     volumes:
       - ./postgres:/var/lib/postgresql
     healthcheck:
-      test: pg_isready -U gitea
+      test: PGPASSWORD=${{DB_PASSWORD}} pg_isready -U gitea
       interval: 5s
       retries: 60
 """
@@ -103,6 +106,9 @@ class Gitea(Application):
         # Bind mounts come in two kinds: ./postgres is missing, and ./gitea has a file, so it stays on the node.
         (custom := self.project / "gitea/gitea/public").mkdir(parents=True)
         (custom / "robots.txt").write_text("User-agent: *\nDisallow: /\n")
+        (self.project / ".env").write_text(f"DB_PASSWORD={marker('Compose variable')}\n")
+        (self.project / "mail.env").write_text(f"SMTP_PASSWORD={marker('Compose env_file')}\n")
+        (self.project / "settings.ini").write_text(f"token = {marker('mounted file')}\n")
         self.release()
         self.connect()
         form = {
@@ -111,7 +117,7 @@ class Gitea(Application):
             "db_name": "gitea",
             "ssl_mode": "disable",
             "db_user": "gitea",
-            "db_passwd": "gitea",
+            "db_passwd": marker("Compose variable"),
             "app_name": "Forge",
             "run_user": "git",
             "repo_root_path": "/data/git/repositories",

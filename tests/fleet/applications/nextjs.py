@@ -9,6 +9,7 @@ from pathlib import Path
 from tests.cluster.lab.images import Image
 from tests.fleet import images
 from tests.fleet.applications.application import Application
+from tests.fleet.markers import marker
 
 # The empty template needs no fonts from the internet. The image has npm's cache, and none of this machine's settings.
 _DOWNLOAD = """
@@ -24,6 +25,13 @@ npm ci --prefix florist --cache layers/node/npm --no-audit
 rm -r scratch florist/node_modules
 """
 _ENVIRONMENT = ["npm_config_cache=/npm", "npm_config_offline=true", "NEXT_TELEMETRY_DISABLED=1"]
+# Next.js serves the files in public/.
+_SECRET_FILES = {
+    ".env": ".env file",
+    ".git/config": "git configuration",
+    "public/prod.env": "file of --env-file",
+    "public/token.txt": "build secret",
+}
 _PAGE = """import { connection } from "next/server";
 import { Suspense } from "react";
 
@@ -54,11 +62,15 @@ class NextJs(Application):
     def install(self) -> None:
         shutil.copytree(self.download() / "florist", self.project, dirs_exist_ok=True)
         (self.project / "app/page.js").write_text(_PAGE)
+        for path, kind in _SECRET_FILES.items():
+            (self.project / path).parent.mkdir(exist_ok=True)
+            (self.project / path).write_text(f"KEY={marker(kind)}\n")
         self.release()
         self.connect()
 
     def release(self) -> None:
-        self.deploy(f". --write-dockerfile --host {self.host} -e EDITION={self.edition}")
+        secrets = "--env-file public/prod.env --build-secret id=token,src=public/token.txt"
+        self.deploy(f". --write-dockerfile --host {self.host} -e EDITION={self.edition} {secrets}")
 
     def read_release(self) -> tuple[str, int]:
         page = self.get("/")

@@ -16,6 +16,7 @@ from tests.cluster.api import until
 from tests.cluster.lab.images import Image
 from tests.fleet import images
 from tests.fleet.applications.application import PASSWORD, USER, Application, expect
+from tests.fleet.markers import marker
 from tests.support.git_server import git_server
 
 _VERSIONS = {"7.4.5": "draftjs-exporter==5.2.0", "8.1.1": "draftjs-exporter==7.3.2"}
@@ -85,7 +86,10 @@ class Wagtail(Application):
         return [images.assemble("library/python:3.12-slim-bookworm", [self.download() / "python"], scripts, **config)]
 
     def install(self) -> None:
-        self.repository = self.cleanup.enter_context(git_server(self.project, host="10.77.0.1"))
+        self.repository = self.cleanup.enter_context(git_server(self.project, host="10.77.0.1", tls=True))
+        self.repository.login = f"git:{marker('git login')}"
+        (authority := self.project / "ca.crt").write_bytes(self.repository.authority_pem)
+        self.run(f"create secret generic git --from-literal=password={marker('git login')} --from-file={authority}")
         shutil.copytree(self.download() / "bakery", self.repository.directory, dirs_exist_ok=True)
         with (self.repository.directory / "bakery/settings/base.py").open("a") as settings:
             settings.write(_SETTINGS)
@@ -93,6 +97,7 @@ class Wagtail(Application):
         self.run("database create postgres db")
         printed = self.run(
             f"deploy {self.repository.url} --name bakery --host {self.host} --database db --volume /app/media "
+            f"--secret git -e SECRET_KEY={marker('variable of a git source')} "
             "--release-command 'python manage.py migrate' 2>&1"
         )
         self._webhook = re.search(r"/orchestr8/v1/wake/\S+", printed)[0]

@@ -16,6 +16,7 @@ import httpx
 from tests.cluster.lab.images import Image
 from tests.fleet import images
 from tests.fleet.applications.application import PASSWORD, USER, Application, expect
+from tests.fleet.markers import marker
 
 # Debian's package links to other packages and has its own settings. This restores the layout of a WordPress release.
 _DOWNLOAD = """
@@ -79,7 +80,7 @@ class WordPress(Application):
         assert "Success!" in expect(200, self.http.post("/wp-admin/install.php?step=2", data=form)).text
 
     def release(self) -> None:
-        extra = f"{_OFFLINE} header('Edition: {self.edition}');"
+        extra = f"{_OFFLINE} define('AUTH_KEY', '{marker('variable of an image')}'); header('Edition: {self.edition}');"
         self.deploy(
             f"--image wordpress:6 --name blog --port 80 --host {self.host} --database blog-db --env-file .env "
             f'-e "WORDPRESS_CONFIG_EXTRA={extra}"'
