@@ -158,6 +158,7 @@ def test_encryption_is_automatic_never_downgraded_and_keys_rotate(
     assert cluster.lab["w1"].ip not in cluster.lab["w2"].run(["ip", "route", "show", "proto", "88"]).stdout
 
 
+@pytest.mark.cannot("read the pod traffic of a new cluster, unless its owner turns encryption off")
 def test_new_cluster_sends_no_plain_text_until_its_owner_allows_it() -> None:
     with Lab(("h1", "h2"), registry=True) as lab, Cluster(lab, ["h1"], ["h1"]) as cluster:
         cluster.programs["h1"] = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=/nowhere", ORCHESTR8]

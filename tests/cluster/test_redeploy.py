@@ -195,6 +195,7 @@ def test_changed_secret_and_moved_tag_reach_the_pods_and_their_followers(host: H
     assert host("orchestr8 logs job/now") == "v1 kept two\n"
 
 
+@pytest.mark.cannot("download an env file or a build secret from an image")
 def test_files_with_secrets_stay_out_of_the_image(host: Host) -> None:
     host.write_application("vault", "vault", more="COPY . /sent")
     for name in (".env", "prod.env", "token", "public"):

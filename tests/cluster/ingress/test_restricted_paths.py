@@ -28,6 +28,7 @@ LABELS = {
 
 
 @pytest.mark.cannot("reach a path without the password or address that Traefik's labels or nginx's annotations require")
+@pytest.mark.cannot("be redirected to another server through a malformed `Host`")
 def test_visitor_cannot_reach_a_restricted_page(
     ingress_on: Cluster, kubectl: Program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -41,12 +42,20 @@ def test_visitor_cannot_reach_a_restricted_page(
     office = ingress("office", ("nginx.lab", "/cgi", BACKEND))
     office["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = "ImplementationSpecific"
     office["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/allowlist-source-range": "192.0.2.1"}
+    secure = ingress("secure", ("secure.lab", "/", BACKEND))
+    secure["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/force-ssl-redirect": "true"}
     apply(
-        kubectl, *web(BACKEND), *moved, office, ingress("rest", ("nginx.lab", "/", BACKEND), ("last.lab", "/", BACKEND))
+        kubectl,
+        *web(BACKEND),
+        *moved,
+        office,
+        secure,
+        ingress("rest", ("nginx.lab", "/", BACKEND), ("last.lab", "/", BACKEND)),
     )
     address = ingress_on.workers[0].ip
     for host in ("open.lab", "last.lab"):
         assert wait_for_response(address, host, WHO).startswith(BACKEND)
+    assert [ask(address, host, WHO)[0] for host in ("secure.lab:80", "secure.lab:80@evil.test")] == [308, 400]
     for path in (WHO, "/%63gi-bin/who", "//cgi-bin/who", "/x/../cgi-bin/who", "/cgi-bin%2Fwho"):
         assert ask(address, "moved.lab", path)[0] in (400, 401), path
         assert ask(address, "nginx.lab", path)[0] == 403, path

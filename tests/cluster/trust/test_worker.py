@@ -161,6 +161,20 @@ def test_api_lets_a_node_change_only_itself_and_its_pods(cluster: Cluster, w1: C
     assert w1.ask(f"POST {here.path('Pod', 'on-w2', 'eviction')}", eviction)[0] == 403
 
 
+@pytest.mark.cannot("use up the pod range")
+def test_reported_addresses_leave_subnets_for_new_nodes(cluster: Cluster, w1: Caller) -> None:
+    own = cluster.api.get(f"{NODES}/w1")["status"]["addresses"]
+    claimed = [{"type": "ExternalIP", "address": f"10.70.{number}.9"} for number in range(256)]
+    cluster.stop("w1", "worker")  # it would correct the report
+    assert w1.ask(f"PATCH {NODES}/w1/status", {"status": {"addresses": own + claimed}})[0] == 200
+    cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "late"}})
+    try:
+        until("it has a subnet", lambda: cluster.api.get(f"{NODES}/late")["spec"].get("podCIDR"), holds=bool)
+    finally:
+        cluster.api.request("DELETE", f"{NODES}/late")
+        w1.ask(f"PATCH {NODES}/w1/status", {"status": {"addresses": own}})
+
+
 @pytest.mark.cannot("change other objects")
 def test_node_can_report_only_on_its_own_pods(cluster: Cluster, w1: Caller, here: Space) -> None:
     """The real workers soon overwrite a forged status, so only a watch reliably shows which one was stored."""
