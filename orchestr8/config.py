@@ -15,6 +15,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -270,7 +271,7 @@ def s3_credentials(backup: BackupSection, environ: Mapping[str, str] = os.enviro
         origin = str(file)
         try:
             if file.stat().st_mode & 0o077:
-                raise ConfigError(f"{file} can be read by others: chmod 600 {file}")
+                raise ConfigError(f"{file} can be read by others: chmod 600 {quote(str(file))}")
             keys = read_file(file)
         except OSError as error:
             raise ConfigError(

@@ -7,6 +7,7 @@ group of its own.
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
@@ -265,14 +266,14 @@ def is_owned_by_operation(obj: Object) -> bool:
 
 def operation_command(verb: str, name: str, namespace: str) -> str:
     """Return the command that follows or cancels an operation."""
-    return f"orchestr8 rollout {verb} {name} -n {namespace}"
+    return f"orchestr8 rollout {verb} {quote(name)} -n {namespace}"
 
 
 def undo_rewind_command(operation: Operation, point: str) -> str:
     """Return the command that takes a rewind back. It includes the shared parts that the rewind has included."""
     target = operation.spec.target.replace("database/", "deployment/")
-    included = "".join(f" --include {each}" for each in operation.spec.parameters.get("include", ()))
-    return f"orchestr8 rollback {target} -n {operation.namespace} --to-point {point}{included}"
+    included = "".join(f" --include {quote(each)}" for each in operation.spec.parameters.get("include", ()))
+    return f"orchestr8 rollback {quote(target)} -n {operation.namespace} --to-point {quote(point)}{included}"
 
 
 def describe_release_conflict(name: str, namespace: str, deployment: str) -> str:

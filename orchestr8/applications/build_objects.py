@@ -7,6 +7,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterable, Mapping
+from shlex import quote
 
 import msgspec
 
@@ -127,5 +128,5 @@ def pull_hint(error: str) -> str:
         return ""
     return (
         "check the image's name and the pull secrets. If Docker has the image, an administrator can load it for all "
-        f"namespaces: `docker save -o base.tar {match[1]} && orchestr8 image load base.tar`"
+        f"namespaces: `docker save -o base.tar {quote(match[1])} && orchestr8 image load base.tar`"
     )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from shlex import quote
 
 import msgspec
 
@@ -106,7 +107,9 @@ class UnsafeCopy(BadRequest):
 
     def __init__(self, name: str, namespace: str, reason: str) -> None:
         self.problem = f"{name} cannot be copied safely: {reason}"
-        super().__init__(f"{self.problem}. To leave it out: orchestr8 annotate {name} -n {namespace} {SKIP}=true")
+        super().__init__(
+            f"{self.problem}. To leave it out: orchestr8 annotate {quote(name)} -n {namespace} {SKIP}=true"
+        )
 
 
 class _LeftOut(Exception):
@@ -158,10 +161,10 @@ def _with_updated_followers(objects: list[Document]) -> list[Document]:
 
 
 def _describe_stopped(workload: Document, options: CloneOptions) -> str:
-    name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
+    name = f"{quote(workload['kind'].lower())}/{quote(workload['metadata']['name'])}"
     return (
         f"{name} is scaled to zero, so it does not run in the copy either. "
-        f"To start it: orchestr8 scale {name} --replicas 1 -n {options.copy}"
+        f"To start it: orchestr8 scale {name} --replicas 1 -n {quote(options.copy)}"
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from shlex import quote
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -144,7 +145,7 @@ def check_project_options(app: DeployOptions, build: GitBuild) -> None:
     for flag in filter(options.get, options):
         raise BadRequest(
             f"{flag} does not apply to a Compose file: set it in that file. If a failed first release has kept the "
-            f"option, discard it with `orchestr8 source remove {app.name} -n {app.namespace}`"
+            f"option, discard it with `orchestr8 source remove {quote(app.name)} -n {app.namespace}`"
         )
     kept = {"--dockerfile": build.dockerfile, "--target": build.target, "--build-arg": build.args}
     for flag in filter(kept.get, kept):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import copy
 import itertools
 from collections.abc import Iterable
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.well_known import HOST_APPROVALS
@@ -62,7 +63,7 @@ def main_host(change: HostChange, live: Document | None) -> str:
     main = change.main or next((each for each in (*ingress_hosts(live), *change.added) if each not in unfit), "")
     if not main and any(change):
         meta = live["metadata"] if live else None
-        delete = f", or run `orchestr8 delete ingress {meta['name']} -n {meta.get('namespace')}`" if meta else ""
+        delete = f", or run `orchestr8 delete ingress {quote(meta['name'])} -n {meta.get('namespace')}`" if meta else ""
         raise Conflict(f"no host name would serve the application: add one with --host{delete}")
     return main
 

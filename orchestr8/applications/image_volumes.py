@@ -11,6 +11,7 @@ import json
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping
+from shlex import quote
 
 import msgspec
 
@@ -116,8 +117,9 @@ def check_new_volume(volume: ApplicationVolume, deployment: Document, before: Do
     mounts = persistent_mounts(deployment["spec"]["template"]["spec"], main_container(deployment))
     if before and path in persistent_mounts(before["spec"]["template"]["spec"], main_container(before)):
         raise Conflict(
-            f"the image that would run has its VOLUME at {path}, so it would start without the volume that moves away. "
-            f"To release a newer image instead, add --again. If it needs no data there, add --ephemeral-path {path}"
+            f"the image that would run has its VOLUME at {path}, so it would start without the volume that moves "
+            "away. To release a newer image instead, add --again. If it needs no data there, add --ephemeral-path "
+            f"{quote(path)}"
         )
     for old in declared_paths(before) if before else ():
         if old in mounts and old not in declared_paths(deployment):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.applications.objects import Document
@@ -74,7 +75,7 @@ def acceptance_obstacle(report: Document, ingress: str) -> SiteObstacle | None:
 def proxy_obstacle(causes: Iterable[tuple[str, str]]) -> SiteObstacle:
     """Explain why no proxy is ready, given the name and the problem of each proxy pod that has one."""
     for pod, cause in causes:
-        hint = f"check that ports 80 and 443 are free: orchestr8 logs -n kube-system {pod}"
+        hint = f"check that ports 80 and 443 are free: orchestr8 logs -n kube-system {quote(pod)}"
         return SiteObstacle(f"no proxy is ready yet: {cause}", hint, 2 * _PERSISTENT_SECONDS)
     return SiteObstacle("no proxy is ready yet", "orchestr8 status", 4 * _PERSISTENT_SECONDS)
 

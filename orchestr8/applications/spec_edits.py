@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from shlex import quote
 
 import msgspec
 from msgspec.structs import replace
@@ -128,14 +129,17 @@ def _oversized_fields(path: str, value: object) -> Iterator[str]:
 def _ineffective_changes(
     namespace: str, name: str, new: ApplicationSpec, old: ApplicationSpec | None
 ) -> Iterator[tuple[str, str]]:
-    deploy = f"run `orchestr8 deploy DIRECTORY --name {name} -n {namespace}`"
+    deploy = f"run `orchestr8 deploy DIRECTORY --name {quote(name)} -n {namespace}`"
     is_project = new.source.compose or (old and old.source.compose)
     for field in differing_fields(new, old or _NOTHING):
         path = f"spec.{_JSON_NAMES[field]}"
         if is_project and field != "updates" and not (new.source.git and field in _PROJECT_FIELDS):
             yield path, f"the Compose file decides this: change it, and {'push it' if new.source.git else deploy}"
         elif is_project and field == "hosts" and not new.hosts:
-            yield path, f"to remove a project's last host, run `orchestr8 delete ingress {name}-ingress -n {namespace}`"
+            yield (
+                path,
+                f"to remove a project's last host, run `orchestr8 delete ingress {quote(name)}-ingress -n {namespace}`",
+            )
         elif new.source.upload and (old is None or field == "source"):
             yield "spec.source", f"the cluster does not have the files of an upload: {deploy}"
 

@@ -10,6 +10,7 @@ import copy
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -102,7 +103,7 @@ def change_warnings(app: DeployOptions, deployment: Document) -> list[str]:
     """Return the effects of deploying ``app`` as ``deployment`` that the user may not expect."""
     return [
         f"{name} in the env file has no effect, because it is also set directly. "
-        f"To remove that value: orchestr8 set env deploy/{app.name} -n {app.namespace} {name}-"
+        f"To remove that value: orchestr8 set env deploy/{quote(app.name)} -n {app.namespace} {quote(name)}-"
         for each in main_container(deployment).get("env", ())
         if (name := each["name"]) in (app.env_file or ()) and name not in app.env
     ]
@@ -196,7 +197,7 @@ def check_not_deleted(live: Document) -> None:
     """Raise Conflict if the object is being deleted. A claim would disappear as soon as a rollout stops its pod."""
     meta = live["metadata"]
     if meta.get("deletionTimestamp"):
-        revert = f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta.get('namespace')}`, or "
+        revert = f"keep it with `orchestr8 revert pvc/{quote(meta['name'])} -n {meta.get('namespace')}`, or "
         advice = f"{revert if live['kind'] == CLAIM else ''}try again when it is gone"
         raise Conflict(f"{live['kind']} {meta['name']} is being deleted: {advice}")
 
@@ -225,15 +226,16 @@ def _updated(app: DeployOptions, new: Document, live: Document | None, hosts: Ho
             spec["storageClassName"] = app.volume.storage_class
         if app.volume.storage_class not in ("", spec.get("storageClassName")):
             raise Conflict(
-                f"the volume has another storage class. To change it: orchestr8 volume move {live['metadata']['name']} "
-                f"-n {app.namespace} --class {app.volume.storage_class} --stop-pods"
+                "the volume has another storage class. To change it: orchestr8 volume move "
+                f"{quote(live['metadata']['name'])} -n {app.namespace} --class {quote(app.volume.storage_class)} "
+                "--stop-pods"
             )
     return result
 
 
 def _update_deployment(app: DeployOptions, spec: Document, new: Document) -> None:
     if spec.get("paused"):
-        raise Conflict(f"the rollout is paused: orchestr8 rollout resume deploy/{app.name} -n {app.namespace}")
+        raise Conflict(f"the rollout is paused: orchestr8 rollout resume deploy/{quote(app.name)} -n {app.namespace}")
     if app.replicas is not None:
         spec["replicas"] = app.replicas
     template, pod = spec["template"], spec["template"]["spec"]

@@ -196,7 +196,7 @@ def unapplied_values(app: DeployOptions, live: Document, facts: ApplicationFacts
     if changed := later or [name for name, at in written.items() if recorded and at == started]:
         yield (
             f"the running pods do not have the new values of {' and '.join(changed)} yet, and will get them when they "
-            f"restart. To restart them now: orchestr8 rollout restart deploy/{app.name} -n {app.namespace}"
+            f"restart. To restart them now: orchestr8 rollout restart deploy/{shlex.quote(app.name)} -n {app.namespace}"
         )
 
 

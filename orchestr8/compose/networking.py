@@ -7,6 +7,7 @@ when a pod is replaced. Networks become pod labels, and a NetworkPolicy admits o
 from __future__ import annotations
 
 import re
+from shlex import quote
 
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.validation import syntax
@@ -154,7 +155,8 @@ class Networking:
             address = "" if port.get("host_ip") in (None, "0.0.0.0", "::") else port["host_ip"]
             number = values.port_range(port.get("published") or 0)[0] or None
             if address.startswith("127.") or address == "::1":
-                forward = f"deploy/{object_name(self._name)} {number or ''}:{port['target']}"
+                ports = f"{number or ''}:{port['target']}"
+                forward = f"deploy/{quote(object_name(self._name))} {quote(ports)}"
                 self._notes.ignore(
                     "ports",
                     f"pods cannot be published on {address}; use `orchestr8 port-forward {forward} -n NAMESPACE`",

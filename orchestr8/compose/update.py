@@ -93,7 +93,8 @@ class ProjectUpdate:
             names, metadata = sorted(set(map(service_of, self._orphans))), self._orphans[0]["metadata"]
             project = metadata["labels"].get(PROJECT_LABEL)  # `down` leaves the routes, which lack this label
             down = f"down -p {project} -n {metadata['namespace']} {' '.join(names)}"
-            command = f"orchestr8 compose {down if project else 'up --remove-orphans'}"
+            arguments = down if project else "up --remove-orphans"
+            command = f"orchestr8 compose {arguments}"
             yield f"{', '.join(names)}: no longer in the files but still running. To remove: {command}"
         mounted = {name for objects in self._converted.services.values() for name in claims_in(objects[-1])}
         for workload in self._running:

@@ -133,7 +133,7 @@ def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.dateti
     if now > ends:
         cause = f"the certificate expired on {ends:%Y-%m-%d}, according to the host's clock, which shows {now:%Y-%m-%d}"
         unit = "orchestr8-master" if role == "master" else "orchestr8-worker"
-        remedy = f"systemctl restart {unit}  # renews it; if the clock is wrong: timedatectl set-ntp true"
+        remedy = f"systemctl restart {shlex.quote(unit)}  # renews it; if the clock is wrong: timedatectl set-ntp true"
         return _result("certificate", "expired", _problem(role, name, "CertificateEnded", cause, remedy, FAILURE))
     return _result("certificate", f"until {ends:%Y-%m-%d}")
 

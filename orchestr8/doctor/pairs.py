@@ -5,6 +5,7 @@ from __future__ import annotations
 import statistics
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
 
 from orchestr8.doctor.firewall import FIREWALLD, UFW, open_command
 from orchestr8.doctor.host_checks import SET_CLOCK
@@ -64,7 +65,7 @@ def closed_port(target: PortOfHost, state: PortState, sources: Sequence[str], fi
     else:
         why = "nothing is listening, or a firewall rejects the traffic"
         unit = "orchestr8-master" if target.role == "master" else "orchestr8-worker"
-        remedy = f"systemctl start {unit}  # if it is already running: {accept}"
+        remedy = f"systemctl start {quote(unit)}  # if it is already running: {accept}"
     return Problem(
         reason="PortClosed",
         cause=f"{hurts} is not reachable on port {target.port}/tcp ({target.purpose}) from {listed(sources)}: {why}",
@@ -131,7 +132,8 @@ def large_packets_lost(node: str, paths: Sequence[ProbedPath]) -> Problem:
 
 
 def set_network_command(field: str) -> str:
-    return f"""orchestr8 patch clustersettings cluster --type merge -p '{{"spec":{{"network":{{{field}}}}}}}'"""
+    patch = f'{{"spec":{{"network":{{{field}}}}}}}'
+    return f"orchestr8 patch clustersettings cluster --type merge -p {quote(patch)}"
 
 
 _UNENCRYPTED = set_network_command('"encrypt":"none"')

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
+from shlex import quote
 from typing import Any
 
 from orchestr8.errors import Orchestr8Error
@@ -259,14 +260,14 @@ def recognize_document(source: str, document: dict[str, Any]) -> str:
     directory, name = directory or ("/" if source.startswith("/") else "."), name.lower()
     version, kind = str(document.get("apiVersion", "")), document.get("kind")
     if kind == "Config" and version == "v1" and "clusters" in document:
-        return f"this is a kubeconfig, not a manifest: use it with `--kubeconfig {source}`"
+        return f"this is a kubeconfig, not a manifest: use it with `--kubeconfig {quote(source)}`"
     if version.startswith("kustomize.config.k8s.io/") or (kind is None and name.startswith("kustomization.")):
-        return f"this is a kustomization: run `orchestr8 kubectl kustomize {directory} | orchestr8 apply -f -`"
+        return f"this is a kustomization: run `orchestr8 kubectl kustomize {quote(directory)} | orchestr8 apply -f -`"
     if kind is not None:
         return ""
     if isinstance(document.get("services"), dict) and not version:
         return (
-            f"this is a Compose file: run it with `orchestr8 compose -f {source} up`, or use `convert` to "
+            f"this is a Compose file: run it with `orchestr8 compose -f {quote(source)} up`, or use `convert` to "
             "generate manifests"
         )
     if "name" in document and "version" in document and name == "chart.yaml":

@@ -20,6 +20,7 @@ import datetime as dt
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
+from shlex import quote
 from typing import Protocol
 
 import trio
@@ -185,7 +186,7 @@ class CertificateService:
             known = ", ".join(sorted(self._roster.addresses()))
             raise BadRequest(
                 f"there is no master {request.name!r} yet (the masters are {known}), and its host runs a version "
-                f"that does not report its address: run `orchestr8 master add {request.name} ADDRESS` first"
+                f"that does not report its address: run `orchestr8 master add {quote(request.name)} ADDRESS` first"
             )
         csr = certificates.read_request(request.csr_pem)
         if request.role == "worker":
@@ -226,12 +227,12 @@ class CertificateService:
         if AWAITS_HOST not in node.metadata.annotations:
             raise Conflict(
                 f"node {name} already exists: choose another name, or remove the old node first with "
-                f"`orchestr8 delete node {name}`"
+                f"`orchestr8 delete node {quote(name)}`"
             )
         if token is None or token.data.get("name") != name.encode():
             raise Conflict(
                 f"node {name} was restored from a backup: to join as that node, use the command that "
-                f"`orchestr8 token create --name {name}` prints"
+                f"`orchestr8 token create --name {quote(name)}` prints"
             )
 
     def _spend_transaction(self, key: Key, request: JoinRequest) -> Txn:

@@ -19,6 +19,7 @@ import random
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
+from shlex import quote
 
 import msgspec
 
@@ -128,7 +129,9 @@ def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime,
     if now >= expires:
         raise Unauthenticated("this token has expired: create a new one with `orchestr8 token create`")
     if data.get("role", b"").decode(errors="replace") != role:
-        raise Unauthenticated(f"this token is not for a {role}: create one with `orchestr8 token create --role {role}`")
+        raise Unauthenticated(
+            f"this token is not for a {role}: create one with `orchestr8 token create --role {quote(role)}`"
+        )
     bound_name = data.get("name", b"").decode(errors="replace")
     if bound_name and bound_name != name:
         raise Unauthenticated(f"this token is for {bound_name}, not for {name or 'a host without a name'}")

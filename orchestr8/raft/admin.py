@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
+from shlex import quote
 
 import msgspec
 import trio
@@ -132,7 +133,9 @@ class RaftAdmin:
         if to not in members.members:
             raise NotFound(f"there is no master {to!r}; the masters are {', '.join(sorted(members.members))}")
         if to not in members.voters:
-            raise Conflict(f"{to} is a learner and cannot lead; give it a vote first: orchestr8 master grant-vote {to}")
+            raise Conflict(
+                f"{to} is a learner and cannot lead; give it a vote first: orchestr8 master grant-vote {quote(to)}"
+            )
 
     async def _step_down(self, to: str) -> None:
         replica = self._driver.replica

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
+from shlex import quote
 
 import trio
 
@@ -80,6 +81,6 @@ async def _stop_master(members: Sequence[str], run: RunCommand) -> None:
     """
     master = (await trio.to_thread.run_sync(config.load_master)).master
     if master.name in members:
-        raise Conflict(f"master {master.name} is still a member: orchestr8 master remove {master.name}")
+        raise Conflict(f"master {master.name} is still a member: orchestr8 master remove {quote(master.name)}")
     await run(["systemctl", "disable", "--now", "orchestr8-master.service"], "")
     await trio.to_thread.run_sync(remove_tree, Path(master.data_dir))

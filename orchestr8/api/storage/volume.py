@@ -5,6 +5,7 @@ Source: the Kubernetes API reference, "StorageClass" and "PersistentVolume".
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Annotated, Any, ClassVar
 
 from orchestr8.api.fields import ApiStruct, Quantity, Time, about, always, empty
@@ -214,4 +215,4 @@ def class_of(obj: PersistentVolumeClaim | PersistentVolume) -> str | None:
 def claim_arguments(volume: PersistentVolume) -> str:
     """Return the command-line arguments that select the volume's claim."""
     claim = volume.spec.claim_ref
-    return f"{claim.name} -n {claim.namespace}" if claim else "CLAIM"
+    return f"{quote(str(claim.name))} -n {claim.namespace}" if claim else "CLAIM"

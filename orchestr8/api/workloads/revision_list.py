@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from shlex import quote
 from typing import Any
 
 from orchestr8.api.well_known import (
@@ -103,7 +104,7 @@ def check_claims(workload: Document, revision: Revision, is_missing: Callable[[s
         if claim and volume["name"] not in generated and is_missing(claim):
             raise Conflict(
                 f"nothing was changed, because revision {revision.number} needs the claim {claim}, which was deleted. "
-                f"First bring it back: orchestr8 revert pvc/{claim} -n {workload['metadata']['namespace']}"
+                f"First bring it back: orchestr8 revert pvc/{quote(claim)} -n {workload['metadata']['namespace']}"
             )
 
 

@@ -7,6 +7,7 @@ import copy
 import re
 import zlib
 from collections.abc import Iterable, Mapping
+from shlex import quote
 from typing import NamedTuple
 
 import msgspec
@@ -122,7 +123,7 @@ def database_objects(request: DatabaseRequest, live: Mapping[str, Document], pas
     if "Deployment" in live and CLAIM not in live:
         raise Conflict(
             f"the claim of database {request.name} was deleted. To bring it back with its data: `orchestr8 revert "
-            f"pvc/{claim} -n {request.namespace}`. To start empty, delete the database first"
+            f"pvc/{quote(claim)} -n {request.namespace}`. To start empty, delete the database first"
         )
     selector, port = {DATABASE_LABEL: request.name}, {"port": engine.port}
     # The host has no namespace, so that the applications in a copy of the namespace use the copy of the database.
@@ -146,7 +147,7 @@ def check_no_claim(name: str, claims: Iterable[Document]) -> None:
     for each in (claim["metadata"] for claim in claims):
         raise Conflict(
             f"the claim {each['name']} has the data of an earlier database {name}: choose that "
-            f"database's engine and version, or run `orchestr8 database delete {name} -n {each['namespace']}`"
+            f"database's engine and version, or run `orchestr8 database delete {quote(name)} -n {each['namespace']}`"
         )
 
 
@@ -236,7 +237,7 @@ def _check_existing(request: DatabaseRequest, live: Document) -> None:
     images = [_image(request) + suffix for suffix in (("",) if request.image else ("", "-noble", "-trixie"))]
     is_same_image = existing.image in images or existing.image.partition("@")[0] in images  # an update adds a digest
     if not is_same_claim or (not is_same_image and (request.image or request.engine != POSTGRES)):
-        command = f"set image deploy/{name} {where} {CONTAINER}={_image(request)}"
+        command = f"set image deploy/{quote(name)} {where} {CONTAINER}={quote(_image(request))}"
         command = command if is_same_claim else f"database upgrade {name} {where} --to {_version(request)}"
         raise Conflict(f"database {name} exists and runs {existing.image}. To change that: orchestr8 {command}")
 

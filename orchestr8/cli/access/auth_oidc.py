@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 from contextlib import suppress
+from shlex import quote
 from typing import Any
 
 import click
@@ -197,7 +198,7 @@ def _set_issuer(
     if old_entry is None and not options.tokens_only:
         for other in issuers_by_url(old):
             printing.print_warnings(
-                [f"{other} is still accepted: to remove it, run `orchestr8 auth oidc unset {other}`"]
+                [f"{other} is still accepted: to remove it, run `orchestr8 auth oidc unset {quote(other)}`"]
             )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from shlex import quote
 from typing import Any
 
 import click
@@ -110,7 +111,7 @@ def _application_target(cluster: Cluster, app: LiveApplication, *, has_hosts: bo
         return found["Service"]
     raise BadRequest(
         f"app/{app.name} has no host name yet: give a Compose project its first with "
-        f"`orchestr8 deploy --host HOSTNAME --name {app.given_name} -n {cluster.namespace}`"
+        f"`orchestr8 deploy --host HOSTNAME --name {quote(app.given_name)} -n {cluster.namespace}`"
     )
 
 

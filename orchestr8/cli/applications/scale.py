@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from shlex import quote
 from typing import Any
 
 import click
@@ -71,7 +72,9 @@ def scale(
         sender.show(item, _scale(cluster, sender, item, replicas, current), f"scaled to {replicas}")
         if claim:
             problem = f"only one pod can use the claim {claim}, so the other pods of {item.text} stay Pending"
-            print_warnings([f"{problem}. To go back: orchestr8 scale {item.text} -n {item.namespace} --replicas 1"])
+            print_warnings(
+                [f"{problem}. To go back: orchestr8 scale {quote(item.text)} -n {item.namespace} --replicas 1"]
+            )
     if wait and not sender.is_dry:
         from orchestr8.cli.objects.operations.rollout_waits import wait_rolled_out
         from orchestr8.cli.objects.workloads import rollouts

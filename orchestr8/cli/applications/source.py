@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 import click
@@ -131,7 +132,7 @@ def list_(cluster: Cluster, name: str | None, all_namespaces: bool, output_forma
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
             echo(sanitized(f"{each['name']}: {what}; reverted {printing.age_of(drift['at'])} ago"))
-        again = f"orchestr8 source sync {each['name']} -n {each['namespace']}"
+        again = f"orchestr8 source sync {quote(each['name'])} -n {each['namespace']}"
         if each.get("application", {}).get("isPaused"):
             echo(f"{each['name']}: paused by a rewind. To release the branch again: {again}")
         elif each.get("application", {}).get("isOverridden"):
@@ -154,7 +155,7 @@ def _print_previews(application: dict[str, Any]) -> None:
     for each in (each for each in previews if each["message"]):
         echo(sanitized(f"{each['branch']}: {each['message']}"))
         if each["hasCopy"]:
-            echo(f"To see its log: orchestr8 rollout follow {each['operation']} -n {each['namespace']}")
+            echo(f"To see its log: orchestr8 rollout follow {quote(each['operation'])} -n {each['namespace']}")
     if excess := application["excessBranches"]:
         echo(f"Matching branches without a preview: {excess}. Delete branches, or raise --max-previews of `deploy`")
 
@@ -172,7 +173,7 @@ def _print_releases(item: Source) -> None:
         )
         for each in releases
     )
-    echo(f"To see a release's log: orchestr8 rollout follow {releases[0]['operation']} -n {item['namespace']}")
+    echo(f"To see a release's log: orchestr8 rollout follow {quote(releases[0]['operation'])} -n {item['namespace']}")
 
 
 @source.command()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -38,7 +39,7 @@ def wait_for_answer(cluster: Cluster, requested: Source, wait_seconds: float) ->
     with printing.ProgressLine() as progress:
         while current["id"] != requested["id"] or current["status"]["answered"] < requested["requested"]:
             if cluster.clock.monotonic_seconds() >= deadline:
-                hint = f"orchestr8 source list {name} -n {cluster.namespace}"
+                hint = f"orchestr8 source list {shlex.quote(name)} -n {cluster.namespace}"
                 raise Failure(f"timed out waiting for source {name} to sync", hint, TIMED_OUT)
             progress.update(f"syncing source/{name}")
             cluster.clock.sleep(_POLL_SECONDS)

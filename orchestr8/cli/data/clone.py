@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -73,12 +74,19 @@ def _create(cluster: Cluster, source: str, copy: str, options: dict[str, Any]) -
     echo(f"namespace/{copy} is a copy of {source}, and {expiry}")
     for original, host in result["hosts"].items():
         echo(f"{host} is the copy of {original}")
-    echo(f"Outgoing traffic is closed. To open all of it: orchestr8 delete netpol/{ISOLATION_POLICY} -n {copy}")
+    echo(
+        "Outgoing traffic is closed. To open all of it: "
+        f"orchestr8 delete netpol/{ISOLATION_POLICY} -n {shlex.quote(copy)}"
+    )
     if result["cronJobs"]:
         echo(f"Suspended cron jobs: {', '.join(result['cronJobs'])}")
     if result["notReady"] and wait_seconds:
         first = result["notReady"][0]
-        raise Failure(f"the copy exists, but {first} is not ready", f"orchestr8 why {first} -n {copy}", TIMED_OUT)
+        raise Failure(
+            f"the copy exists, but {first} is not ready",
+            f"orchestr8 why {shlex.quote(first)} -n {shlex.quote(copy)}",
+            TIMED_OUT,
+        )
 
 
 def _parse_ttl(text: str | None) -> int | None:

@@ -7,6 +7,7 @@ import sys
 import unicodedata
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import click
@@ -134,7 +135,7 @@ def _suggest_kubectl(context: click.Context, _: click.Parameter, directory: str 
         verb = context.info_name
         raise Failure(
             "orchestr8 does not build kustomizations, but kubectl does",
-            f"orchestr8 kubectl kustomize {directory} | orchestr8 {verb} -f -",
+            f"orchestr8 kubectl kustomize {quote(directory)} | orchestr8 {verb} -f -",
             exit_code=2,
         )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import shlex
 import socket
 import ssl
 from collections.abc import Collection, Iterator, Sequence
@@ -83,7 +84,7 @@ class HttpsSite:
                 if obstacle != previous:
                     previous, since = obstacle, now
                 if now >= min(deadline, since + obstacle.patience_seconds):
-                    hint = obstacle.hint or f"orchestr8 why ingress/{ingress} -n {self._cluster.namespace}"
+                    hint = obstacle.hint or f"orchestr8 why ingress/{shlex.quote(ingress)} -n {self._cluster.namespace}"
                     message = f"{report['url']} is not served: {obstacle.text}"
                     raise Failure(message, hint, TIMED_OUT if now >= deadline else FAILED)
                 progress.update(f"waiting for the site: {obstacle.text}")
@@ -181,7 +182,7 @@ def _warn_about_unreachable(addresses: Collection[str]) -> None:
 
 
 def ca_command(report: Document, namespace: str) -> str:
-    return f"orchestr8 certificate ingress-ca {' '.join(report['caHosts'])} -n {namespace}"
+    return f"orchestr8 certificate ingress-ca {shlex.join(report['caHosts'])} -n {namespace}"
 
 
 def site_problem(report: Document) -> str:

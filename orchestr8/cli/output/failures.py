@@ -7,6 +7,7 @@ import io
 import os
 import re
 from pathlib import Path
+from shlex import quote
 from typing import IO, Any
 
 import click
@@ -139,7 +140,9 @@ def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -
 def _namespace_hint(error: Orchestr8Error) -> str:
     """Return a hint for a denial by a terminating namespace or its quota, or one that suggests a namespace."""
     if found := re.search(r"new content in namespace ([a-z0-9-]+) because it is being terminated", error.message):
-        return f"wait until the namespace is gone, then try again: orchestr8 wait --for=delete namespace/{found[1]}"
+        return (
+            f"wait until the namespace is gone, then try again: orchestr8 wait --for=delete namespace/{quote(found[1])}"
+        )
     if "exceeded quota: " in error.message or "failed quota: " in error.message:
         return "see the limits with `orchestr8 describe quota -n NAMESPACE`, and free some or have them raised"
     found = re.search(r'; the user can (\S+) (\S+) in the namespace "([a-z0-9-]+)"$', error.message)
@@ -147,7 +150,7 @@ def _namespace_hint(error: Orchestr8Error) -> str:
         return ""
     verb, resource, namespace = found.groups()
     if verb == "list":
-        return f"try a namespace that you can read: orchestr8 get {resource} -n {namespace}"
+        return f"try a namespace that you can read: orchestr8 get {quote(resource)} -n {namespace}"
     return f"if you meant that namespace, use `-n {namespace}`; otherwise ask an administrator for permission"
 
 
@@ -155,9 +158,9 @@ def _list_hint(error: Orchestr8Error) -> str:
     """Return a hint on listing the existing objects, for an error such as ``pods "web" not found``."""
     if error.message == "the server could not find the requested resource":
         return "the master may be older than this client: orchestr8 version"
-    kind, quote, _ = error.message.partition(' "')
-    is_kind = isinstance(error, NotFound) and quote and kind.replace(".", "").isalnum()
-    return f"list the existing objects: orchestr8 get {kind} -A" if is_kind else ""
+    kind, separator, _ = error.message.partition(' "')
+    is_kind = isinstance(error, NotFound) and separator and kind.replace(".", "").isalnum()
+    return f"list the existing objects: orchestr8 get {quote(kind)} -A" if is_kind else ""
 
 
 def file_failure(error: OSError) -> Failure:

@@ -6,6 +6,7 @@ import dataclasses
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from shlex import quote
 
 from orchestr8.applications.image_volumes import volume_paths
 from orchestr8.compose import workloads
@@ -169,7 +170,7 @@ def _check_containers(project: Project, own: Sequence[DockerContainer], replaced
         if each.host_config.auto_remove:
             notes.refusals.append(f"Docker would delete {each.name} when it stops: {_RECREATE}")
         if each.state.paused:
-            notes.refusals.append(f"{each.name} is paused: run `docker unpause {each.name}`")
+            notes.refusals.append(f"{each.name} is paused: run `docker unpause {quote(each.name)}`")
         used = {posixpath.basename(path) for path in each.compose_label("project.config_files").split(",")} - {""}
         if missing := sorted(used - {posixpath.basename(path) for path in project.where.split(", ")}):
             notes.warnings.append(f"Docker also read {', '.join(missing)}: to use the same files, add -f for each")

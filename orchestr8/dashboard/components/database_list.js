@@ -12,6 +12,7 @@ import {
   notice,
   objectLink,
   path,
+  quote,
   status,
   table,
 } from "../lib/ui.js";
@@ -67,9 +68,9 @@ function buttons(database, engines) {
   const connect = () => {
     const body = [
       h("p", "To give an application the database's URL, name it on the Deploy page, or run:"),
-      command(`orchestr8 deploy . --database ${name} -n ${namespace}`),
+      command(`orchestr8 deploy . --database ${quote(name)} -n ${namespace}`),
       h("p", "To open its client:"),
-      command(`orchestr8 database shell ${name} -n ${namespace}`),
+      command(`orchestr8 database shell ${quote(name)} -n ${namespace}`),
     ];
     return dialog({ title: `Connect to ${name}`, body });
   };

@@ -111,7 +111,7 @@ export function logsCommand(
   { namespace, pod, workload, selector },
   { match, level, since, container, previous, deleted },
 ) {
-  const what = pod || workload ? quote(pod ?? workload) : `-l ${quote(selector ?? "")}`;
+  const podArguments = pod || workload ? quote(pod ?? workload) : `-l ${quote(selector ?? "")}`;
   const options = [
     container ? `-c ${quote(container)}` : "--all-containers",
     previous ? "--previous" : "-f",
@@ -120,7 +120,8 @@ export function logsCommand(
     since && `--since ${Number(since) / 60}m`,
     deleted && "--deleted",
   ];
-  return `orchestr8 logs ${what} -n ${quote(namespace)} ${options.filter(Boolean).join(" ")}`;
+  const filterOptions = options.filter(Boolean).join(" ");
+  return `orchestr8 logs ${podArguments} -n ${quote(namespace)} ${filterOptions}`;
 }
 
 /** Keeps the most recent lines, and renders new ones at most four times a second. */

@@ -31,7 +31,7 @@ function openDialog(workload) {
   const result = h("div", { class: "stack" });
   const words = () => (shell.checked ? ["sh", "-c", input.value] : input.value.trim().split(/\s+/));
   const oninput = () => {
-    const line = `orchestr8 exec ${named(workload)} -c ${container.value} -- ${words().map(quote).join(" ")}`;
+    const line = `orchestr8 exec ${named(workload)} -c ${quote(container.value)} -- ${words().map(quote).join(" ")}`;
     fill(equivalent, input.value.trim() && command(line));
   };
   const submit = h("button", { class: "primary" }, "Run");

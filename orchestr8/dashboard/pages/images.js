@@ -15,6 +15,7 @@ import {
   notice,
   objectLink,
   path,
+  quote,
   section,
   status,
   table,
@@ -157,7 +158,7 @@ function removeButton({ loaded: { metadata, spec }, isUsed }) {
     { class: "stack" },
     h("p", `${spec.names.join(", ")} will be removed from every node. You can then no longer roll back to it.`),
     isUsed && notice("warn", "Pods use this image. They keep running, but their replacements may not start."),
-    command(`orchestr8 image remove ${metadata.name}`),
+    command(`orchestr8 image remove ${quote(metadata.name)}`),
   );
   return action("Remove", {
     need: { verb: "delete", kind: "LoadedImage", name: metadata.name },

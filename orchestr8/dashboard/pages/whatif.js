@@ -94,7 +94,7 @@ function nodeForm(verb, nodes, refusal, page) {
       : boxes.length
         ? list
         : h("p", { class: "muted" }, "The cluster has no nodes."),
-    command: () => `orchestr8 whatif ${verb} ${chosen().join(",") || "NODE"}`,
+    command: () => `orchestr8 whatif ${verb} ${quote(chosen().join(",") || "NODE")}`,
     question() {
       if (!chosen().length) throw new Error(refusal || "Choose a node.");
       return { action: verb, nodes: chosen() };
@@ -111,7 +111,7 @@ function replicasForm(workloads) {
     inputs: h("div", { class: "row" }, field("Workload", choice), field("More replicas", replicas)),
     command() {
       const { kind = "deployment", namespace = "default", name = "NAME" } = chosen() ?? {};
-      return `orchestr8 whatif add ${Math.max(1, Math.trunc(Number(replicas.value)))} ${kind}/${quote(name)} -n ${quote(namespace)}`;
+      return `orchestr8 whatif add ${Math.max(1, Math.trunc(Number(replicas.value)))} ${quote(kind)}/${quote(name)} -n ${quote(namespace)}`;
     },
     question() {
       if (!chosen()) throw new Error("There is no Deployment or StatefulSet here.");

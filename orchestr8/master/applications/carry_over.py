@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
+from shlex import quote
 
 import trio
 from msgspec.structs import replace
@@ -146,15 +147,18 @@ async def _find_obstacle(
     name, where = claim_name(session.name, volume), f"-n {session.namespace}"
     if is_shared:
         return (
-            f"save each pod's files as in `orchestr8 cp {where} {pod.metadata.name}:{volume.path} ./saved`, run "
-            f"`orchestr8 scale deploy/{session.name} {where} --replicas 1`, and deploy with one replica, whose files "
-            "are carried over"
+            f"save each pod's files as in `orchestr8 cp {where} {quote(pod.metadata.name)}:{quote(volume.path)} "
+            f"./saved`, run `orchestr8 scale deploy/{quote(session.name)} {where} --replicas 1`, and deploy with one "
+            "replica, whose files are carried over"
         )
     if pod.spec.host_users is False:  # nodes do not fill the volumes of such a pod
         return save_command(pod, codec.from_builtins("Deployment", checked.plan.main_deployment()), volume.path)
     claim = await session.find(CLAIM, name)
     if name in checked.restored or (claim and annotations_of(claim).get(CARRIED_FROM) != pod.metadata.uid):
-        return f"deploy with `--volume {volume.name[:50]}-2:{volume.path}`, because the claim {name} has other data"
+        return (
+            f"deploy with `--volume {quote(volume.name[:50])}-2:{quote(volume.path)}`, because the claim {name} has "
+            "other data"
+        )
     return ""
 
 
@@ -199,7 +203,8 @@ async def _create_claim(session: ReleaseSession, pod: Pod, volume: ApplicationVo
         raise OperationFailed(
             f"nothing was deployed, because the files in {volume.path} need a volume on the disk of node {node}, and "
             f"the claim {name} got none",
-            f"free some space there, or deploy with `--volume {volume.name}:{volume.path} --storage-class local`",
+            f"free some space there, or deploy with `--volume {quote(volume.name)}:{quote(volume.path)} "
+            "--storage-class local`",
             TIMED_OUT if bound is None else Conflict.code,
         )
     return claim

@@ -6,6 +6,7 @@ import base64
 import contextlib
 from functools import partial
 from pathlib import Path
+from shlex import quote
 
 import msgspec
 import trio
@@ -187,7 +188,7 @@ async def _prepare_build(
 async def _read_secret(session: ReleaseSession, checkout: GitCheckout, name: str) -> dict[str, bytes]:
     secret = await session.client.find(session.client.target("v1", "Secret", checkout.secrets_namespace, name))
     if secret is None:
-        hint = f"orchestr8 create secret generic {name} -n {checkout.secrets_namespace} --from-file KEY=FILE"
+        hint = f"orchestr8 create secret generic {quote(name)} -n {checkout.secrets_namespace} --from-file KEY=FILE"
         raise OperationFailed(f"secret {name} does not exist in namespace {checkout.secrets_namespace}", hint)
     return {key: base64.b64decode(value) for key, value in (secret.get("data") or {}).items()}
 

@@ -143,9 +143,9 @@ def _check_copied(namespace: str, states: dict[str, str]) -> None:
     """Refuse partial or outdated copies of Docker volumes."""
     if names := [name for name, state in states.items() if state]:
         hint = f"run `orchestr8 compose up --from-docker -n {namespace}` again, or discard the copy: "
-        hint += f"orchestr8 delete pvc {' '.join(names)} -n {namespace}"
+        hint += f"orchestr8 delete pvc {shlex.join(names)} -n {namespace}"
         if used := [name for name in names if states[name] == USED]:
-            save = f"orchestr8 volume backup {used[0]} -n {namespace} -o {used[0]}.tar"
+            save = f"orchestr8 volume backup {shlex.quote(used[0])} -n {namespace} -o {shlex.quote(used[0])}.tar"
             hint = f"{', '.join(used)} may have writes that Docker lacks, so first save each with `{save}`. Then {hint}"
         message = f"the move from Docker is not finished, so the data in {', '.join(names)} is incomplete or outdated"
         raise OperationFailed(message, hint, Conflict.code)
@@ -154,7 +154,10 @@ def _check_copied(namespace: str, states: dict[str, str]) -> None:
 def _check_restored(claim: PersistentVolumeClaim, cause: str, reason: str) -> None:
     if source := _annotation(claim, AWAITS_RESTORE):
         name, namespace = claim.metadata.name, claim.metadata.namespace
-        restore, delete = _restore_command(namespace, name, source), f"orchestr8 delete pvc {name} -n {namespace}"
+        restore, delete = (
+            _restore_command(namespace, name, source),
+            f"orchestr8 delete pvc {shlex.quote(name)} -n {namespace}",
+        )
         hint = f"run `{restore}`, or discard the empty claim with `{delete}`. Then deploy again"
         raise OperationFailed(f"the claim {name} has no data, because {cause}", hint, reason)
 
@@ -164,7 +167,8 @@ async def _check_not_lost(api: RequesterApi, name: str) -> None:
     for place in (await _search(api, name)).found:
         raise OperationFailed(
             f"nothing was deployed, because the claim {name} was deleted. Its data is in {place.description}",
-            f"bring it back with `orchestr8 revert pvc/{name} -n {api.namespace}`, or deploy with its --volume again",
+            f"bring it back with `orchestr8 revert pvc/{shlex.quote(name)} -n {api.namespace}`, or deploy with its "
+            "--volume again",
             Conflict.code,
         )
 
@@ -183,7 +187,7 @@ async def _check_no_other_version(api: RequesterApi, database: str, claim: str) 
             raise OperationFailed(
                 f"nothing was created, because {claim} would start empty, and the data of an earlier database "
                 f"{database} with PostgreSQL {version} is in {place.description}",
-                f"add `--version {version} --deleted-data restore` to use it, or {_START_EMPTY}",
+                f"add `--version {version:d} --deleted-data restore` to use it, or {_START_EMPTY}",
                 BAD_OPTION,
             )
 
@@ -257,7 +261,7 @@ async def _wait_until_undeleted(session: ReleaseSession, name: str) -> None:
         UNDELETE_ENTRY in volume.metadata.annotations
     ):
         if session.is_overdue:
-            hint = f"orchestr8 why pvc/{name} -n {session.namespace}"
+            hint = f"orchestr8 why pvc/{shlex.quote(name)} -n {session.namespace}"
             raise OperationFailed(f"the claim {name} is still waiting for its deleted data", hint, TIMED_OUT)
         await session.pause(f"restoring claim {name}")
 
@@ -277,7 +281,7 @@ async def _read_claim(api: RequesterApi, name: str) -> PersistentVolumeClaim:
 
 
 def _restore_command(namespace: str, claim: str, source: str) -> str:
-    return f"orchestr8 volume restore {claim} -n {namespace} --from {shlex.quote(source)}"
+    return f"orchestr8 volume restore {shlex.quote(claim)} -n {namespace} --from {shlex.quote(source)}"
 
 
 def _annotation(claim: PersistentVolumeClaim, key: str) -> str:

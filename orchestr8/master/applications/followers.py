@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from shlex import quote
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.meta import Object
@@ -46,7 +47,7 @@ def stale_image_warnings(workloads: Sequence[Document], session: ReleaseSession,
             used = container.image or ""
             if used != image and (used.startswith(builds) or (old and used == old)):
                 warnings.append(
-                    f"{name} still uses an earlier image of {session.name}. To update it: "
-                    f"orchestr8 set image {name} -n {session.namespace} {container.name}={image}"
+                    f"{name} still uses an earlier image of {session.name}. To update it: orchestr8 set image "
+                    f"{quote(str(name))} -n {session.namespace} {quote(container.name)}={quote(image)}"
                 )
     return warnings

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator, Sequence
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.application import (
@@ -119,16 +120,16 @@ class HealthJudge:
         templates = (each.spec.template.spec for each in members.workloads)
         for name in used_databases(self._view, self._namespace, templates):
             if self._view.get(Deployment, self._namespace, name) is None:
-                remedy = f"orchestr8 database create ENGINE {name} {where} --deleted-data restore"
+                remedy = f"orchestr8 database create ENGINE {quote(name)} {where} --deleted-data restore"
                 yield Verdict(DEGRADED, DATABASE_MISSING, f"its database {name} does not exist", remedy)
         for name in members.boundary.claims:
             claim = self._view.get(PersistentVolumeClaim, self._namespace, name)
             if claim is None or claim.metadata.deletion_timestamp:
-                remedy = f"orchestr8 revert pvc/{name} {where}  # keeps the data"
+                remedy = f"orchestr8 revert pvc/{quote(name)} {where}  # keeps the data"
                 yield Verdict(DEGRADED, CLAIM_MISSING, f"its claim {name} was deleted", remedy)
         for name, volume in self._volumes():
             if (request := growth.read_request(volume)) and request.is_full:
-                remedy = f"orchestr8 why pvc/{name} {where}  # then enlarge the claim, or delete files"
+                remedy = f"orchestr8 why pvc/{quote(name)} {where}  # then enlarge the claim, or delete files"
                 yield Verdict(DEGRADED, VOLUME_FULL, f"the volume of claim {name} is full", remedy)
 
     def _pod_findings(self) -> Iterator[Verdict]:
@@ -157,7 +158,7 @@ class HealthJudge:
                 continue
             health = DOWN if is_main and not ready else DEGRADED
             cause = f": {problems[0].cause.partition('; ')[0][:_CAUSE_CHARS]}" if problems else ""
-            remedy = problems[0].remedy if problems else f"orchestr8 why {title_of(each)} -n {self._namespace}"
+            remedy = problems[0].remedy if problems else f"orchestr8 why {quote(title_of(each))} -n {self._namespace}"
             reason = DATABASE_UNAVAILABLE if is_database else PODS_UNAVAILABLE
             yield Verdict(health, reason, f"{subject} {state}{cause}", remedy)
 
@@ -190,7 +191,7 @@ class HealthJudge:
     def _route_findings(self) -> Iterator[Verdict]:
         owners = read_records(self._view)
         for ingress in self._members.labelled(Ingress):
-            hosts, why = served_hosts(ingress), f"orchestr8 why {title_of(ingress)} -n {self._namespace}"
+            hosts, why = served_hosts(ingress), f"orchestr8 why {quote(title_of(ingress))} -n {self._namespace}"
             if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
                 yield Verdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
             for host in hosts:
@@ -217,12 +218,13 @@ def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) 
     for ingress in members.labelled(Ingress) if failures else ():
         hosts = served_hosts(ingress)
         remedies = {
-            CERTIFICATE_INVALID: f"orchestr8 describe {title_of(ingress)} {where}  # then replace or delete its Secret",
+            CERTIFICATE_INVALID: f"orchestr8 describe {quote(title_of(ingress))} {where}"
+            "  # then replace or delete its Secret",
             HIGH_ERROR_RATE: f"orchestr8 top sites {where} --since 1h  # if it began with a deploy, roll that back",
         }
         for each in (each for each in failures if each.host in hosts):
             health = DOWN if each.host == hosts[0] and not each.is_partial else DEGRADED
-            remedy = remedies.get(each.reason, f"orchestr8 logs app/{members.name} {where}")
+            remedy = remedies.get(each.reason, f"orchestr8 logs app/{quote(members.name)} {where}")
             yield Verdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
 
 

@@ -6,6 +6,8 @@ a branch knows this by its commit (master/sources/holds.py), and any other by it
 
 from __future__ import annotations
 
+from shlex import quote
+
 from msgspec.structs import replace
 
 from orchestr8.api.application import Application
@@ -35,7 +37,7 @@ async def choose_commit(session: ReleaseSession, checkout: GitCheckout) -> GitCh
     hold = find_hold(seen.view, seen.source, checkout.commit) if checkout.is_repeat and seen.source else None
     if hold is None:
         return checkout
-    running, sync = hold.running, f"orchestr8 source sync {session.name} -n {session.namespace}"
+    running, sync = hold.running, f"orchestr8 source sync {quote(session.name)} -n {session.namespace}"
     needs_files = bool(seen.project) or checkout.has_new_build
     if running is None and needs_files:
         raise OperationFailed(

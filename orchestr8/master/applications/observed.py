@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 from functools import cached_property
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -205,7 +206,7 @@ class ObservedApplication(ApplicationMembers):
         if not self.workloads and not status.version:  # the release has reported its failure
             return Verdict(DOWN, "NotReleased", note or "no release has created it")
         if not self.workloads:
-            remedy = f"orchestr8 delete app {self.name} -n {self.namespace}  # or deploy it again"
+            remedy = f"orchestr8 delete app {quote(self.name)} -n {self.namespace}  # or deploy it again"
             return Verdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
         verdict = HealthJudge(self, status, self._operations, now).verdict()
         return verdict._replace(message=verdict.message or note)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 
 from orchestr8.api.encoding import codec
@@ -65,8 +67,8 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
         GENERATED_FOR in as_object(checked.results[object_key(each)]).metadata.labels for each in plan.files
     ):
         raise Conflict(
-            "new passwords would not open the restored data: set the earlier SERVICE_* values, or restore both "
-            f"with `orchestr8 rollback app/{session.name} -n {session.namespace}`, or for a deleted namespace with "
+            "new passwords would not open the restored data: set the earlier SERVICE_* values, or restore both with "
+            f"`orchestr8 rollback app/{quote(session.name)} -n {session.namespace}`, or for a deleted namespace with "
             f"`orchestr8 revert namespace/{session.namespace}`"
         )
     restarted = [each.key for each in plan.workloads if checked.changes_pods(each.key)]
@@ -122,7 +124,7 @@ async def _check_command(session: ReleaseSession, checked: CheckedPlan) -> tuple
         return False, False
     is_repeated = session.checkout is not None and session.checkout.repeats_command
     if not (is_repeated or checked.changes_pods(key) or text != release_command_of(before)):
-        way = f"To run it: orchestr8 exec deploy/{key[1]} -n {session.namespace} -- COMMAND"
+        way = f"To run it: orchestr8 exec deploy/{quote(key[1])} -n {session.namespace} -- COMMAND"
         session.run.print(NOTE, "Nothing has changed, so the release command is not run again.", way)
         return False, False
     if before and _needs_old_volumes(as_type(Deployment, before), checked.workload(key)):

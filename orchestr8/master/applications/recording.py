@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from msgspec.structs import replace
 
 from orchestr8.api.application import RELEASING, Application, ReleaseSummary
@@ -39,7 +41,7 @@ def check_settled(view: View, namespace: str, name: str) -> None:
     if is_unsettled(view, namespace, name):
         raise Conflict(
             f"nothing was deployed, because an edit or the deletion of application {name} is unfinished. "
-            f"Try again afterwards: see `orchestr8 describe app {name} -n {namespace}`"
+            f"Try again afterwards: see `orchestr8 describe app {quote(name)} -n {namespace}`"
         )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from shlex import quote
 
 import trio
 
@@ -80,13 +81,16 @@ def _required_objects(spec: PodSpec) -> Iterator[tuple[str, str, str]]:
 def _no_object(api: RequesterApi, kind: str, name: str, advice: str = "") -> OperationFailed:
     hint = "" if api.has_namespace else f"orchestr8 create namespace {api.namespace} && "
     if kind == "Secret":
-        hint += f"orchestr8 create secret generic {name} -n {api.namespace} --from-literal NAME=VALUE"
+        hint += f"orchestr8 create secret generic {quote(name)} -n {api.namespace} --from-literal NAME=VALUE"
     else:
-        hint += f"orchestr8 create configmap {name} -n {api.namespace} --from-literal NAME=VALUE"
+        hint += f"orchestr8 create configmap {quote(name)} -n {api.namespace} --from-literal NAME=VALUE"
     message = f"{kind.lower()} {name} does not exist in namespace {api.namespace}{advice}"
     return OperationFailed(message, hint, NotFound.code)
 
 
 def _no_database(api: RequesterApi, name: str) -> OperationFailed:
-    hint = f"see `orchestr8 database list -A`, or create it: orchestr8 database create ENGINE {name} -n {api.namespace}"
+    hint = (
+        "see `orchestr8 database list -A`, or create it: "
+        f"orchestr8 database create ENGINE {quote(name)} -n {api.namespace}"
+    )
     return OperationFailed(f"there is no database {name} in namespace {api.namespace}", hint, NotFound.code)

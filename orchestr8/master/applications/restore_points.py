@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import BACKUP, CLAIM, NOTE, REHEARSAL_IMPOSSIBLE, SUCCEEDED, WORK_FAILED
 from orchestr8.api.storage.backup_policy import ENABLED, is_opted_out
@@ -43,7 +45,7 @@ async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
             session,
             f"{', '.join(f'claim {each}' for each in names)} cannot have snapshots, and there is no backup target",
             "set one with `orchestr8 backup target set URL`, or get snapshots with "
-            f"`orchestr8 volume move {names[0]} -n {namespace} --class disk --stop-pods`. "
+            f"`orchestr8 volume move {quote(names[0])} -n {namespace} --class disk --stop-pods`. "
             + _opt_out(session, names[0]),
         )
     for name in names:
@@ -52,9 +54,12 @@ async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
             await session.pause(f"backing up claim {name} {backup.status.progress}".rstrip(), 0.2)
         if backup is None or backup.status.phase != SUCCEEDED:
             cause = f"the backup of claim {name} failed: {backup.status.message if backup else 'it was deleted'}"
-            hint = f"try again once `orchestr8 volume backup {name} -n {namespace}` works. {_opt_out(session, name)}"
+            hint = (
+                f"try again once `orchestr8 volume backup {quote(name)} -n {namespace}` works. "
+                f"{_opt_out(session, name)}"
+            )
             raise _not_migrated(session, cause, hint)
-        restore = f"orchestr8 volume restore {name} -n {namespace} --from {backup.status.result['id']}"
+        restore = f"orchestr8 volume restore {quote(name)} -n {namespace} --from {quote(backup.status.result['id'])}"
         session.run.print(
             NOTE, f"Claim {name} has no snapshots, so it was backed up. To return to this data: {restore}"
         )
@@ -74,7 +79,7 @@ async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: Plan
         raise _not_migrated(
             session,
             describe_failures(own),
-            f"make room in the volume or bring its node back, and try again: see `orchestr8 why pvc/{min(own)} "
+            f"make room in the volume or bring its node back, and try again: see `orchestr8 why pvc/{quote(min(own))} "
             f"-n {session.namespace}`",
         )
     session.warn(*await report_failures(session.deps, running, failures))
@@ -112,7 +117,10 @@ def _with_data(session: ReleaseSession, name: str) -> PersistentVolumeClaim | No
 
 
 def _opt_out(session: ReleaseSession, claim: str) -> str:
-    return f"If its data needs no backups at all: orchestr8 annotate pvc/{claim} -n {session.namespace} {ENABLED}=false"
+    return (
+        "If its data needs no backups at all: "
+        f"orchestr8 annotate pvc/{quote(claim)} -n {session.namespace} {ENABLED}=false"
+    )
 
 
 def _not_migrated(session: ReleaseSession, cause: str, hint: str) -> OperationFailed:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
+from shlex import quote
 
 import trio
 
@@ -124,7 +125,7 @@ async def wait_until_stopped(session: ReleaseSession, name: str) -> None:
         if not (pods := pods_of(session.view, deployment)):
             return
         if session.is_overdue:
-            hint = f"orchestr8 why {pods[0].metadata.name} -n {session.namespace}"
+            hint = f"orchestr8 why {quote(pods[0].metadata.name)} -n {session.namespace}"
             raise OperationFailed(f"pod {pods[0].metadata.name} did not stop", hint, TIMED_OUT)
         await session.pause(f"stopping {name} before its data is migrated")
 

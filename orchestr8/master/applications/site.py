@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 import trio
 
@@ -96,7 +98,7 @@ class ReleaseSites:
             step = f"waiting for the site: {obstacle.text}"
             await session.pause(step, 1.0 if error else _POLL_SECONDS, is_failing=is_failing)
         if obstacle is not None and not error:
-            hint = obstacle.hint or f"orchestr8 why ingress/{self._ingress} -n {session.namespace}"
+            hint = obstacle.hint or f"orchestr8 why ingress/{quote(self._ingress)} -n {session.namespace}"
             reason = TIMED_OUT if session.is_overdue else WORK_FAILED
             raise OperationFailed(f"{report['url']} is not served: {obstacle.text}", hint, reason)
         if unreachable := sorted(node for node, result in results.items() if result == site_check.UNREACHABLE):

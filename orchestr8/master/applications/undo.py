@@ -6,6 +6,7 @@ The planner chooses the steps (planners/undo_schedules.py). This module runs the
 from __future__ import annotations
 
 from collections.abc import Iterable
+from shlex import quote
 
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import CLAIM
@@ -58,7 +59,7 @@ async def undo_release(run: OperationRun) -> str:
     data = f"Changes of {writer} to data remain" if has_migrated and state.restore_point else ""
     if data and not outages:
         workload = str(_point_workload(record)).replace("deployment/", "deploy/")
-        command = f"orchestr8 rollout history {workload} -n {session.namespace}"
+        command = f"orchestr8 rollout history {quote(workload)} -n {session.namespace}"
         data += f". For the restore point from before it: {command}"
     return ". ".join(filter(None, (outcome, data, describe_kept_options(session), outages)))
 
@@ -83,7 +84,7 @@ async def repair_command(session: ReleaseSession, record: ReleaseRecord) -> str:
         return f"orchestr8 volume restore CLAIM -n {namespace} --from latest  # or deploy a fix"
     shared = boundaries.of(scope).shared if scope.kind != DATABASE else {}
     parts = sorted({part for each in claims if (part := shared.get(Ref(CLAIM, each.claim.metadata.name)))})
-    included = "".join(f" --include {each.name}" for each in parts)
+    included = "".join(f" --include {quote(each.name)}" for each in parts)
     cost = "discards the writes since the release began"
     if users := sorted({str(user) for each in parts for user in each.users}):
         cost += f", also those of {', '.join(users)}"
@@ -94,8 +95,8 @@ async def repair_command(session: ReleaseSession, record: ReleaseRecord) -> str:
         for each in snapshots
         if each.note["workload"] == str(workload) and notes.taken_at(each) >= record.planned_at
     )
-    point = f"--to-point {first.id}" if (first := min(own, key=notes.taken_at, default=None)) else "--with-data"
-    return f"orchestr8 rollback {workload} -n {namespace} {point}{included}  # {cost}"
+    option = f"--to-point {quote(first.id)}" if (first := min(own, key=notes.taken_at, default=None)) else "--with-data"
+    return f"orchestr8 rollback {quote(str(workload))} -n {namespace} {option}{included}  # {cost}"
 
 
 def describe_kept_options(session: ReleaseSession) -> str:
@@ -106,7 +107,7 @@ def describe_kept_options(session: ReleaseSession) -> str:
         return ""
     if not session.request.source:  # a form sends all options each time
         return ""
-    return f"The next deploy keeps these options. To discard them: orchestr8 delete app {name} -n {namespace}"
+    return f"The next deploy keeps these options. To discard them: orchestr8 delete app {quote(name)} -n {namespace}"
 
 
 async def _run_steps(session: ReleaseSession, steps: Iterable[UndoStep]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
+from shlex import quote
 
 import trio
 
@@ -84,7 +85,10 @@ class WorkloadWaiter:
         if first is None or template not in (None, first.spec.template):
             raise TemplateReplaced(name, kind)
         title = self._planned[key].title if key in self._planned else name
-        hint = f"orchestr8 why {'deploy' if kind == 'Deployment' else kind.lower()}/{name} -n {session.namespace}"
+        hint = (
+            f"orchestr8 why {quote('deploy' if kind == 'Deployment' else kind.lower())}/{quote(name)} -n "
+            f"{session.namespace}"
+        )
         watch = StartWatch(
             session, title, hint, first, partial(self._is_unhealthy, key), may_migrate=self._may_migrate(first)
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from shlex import quote
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.service import Service
@@ -59,7 +60,7 @@ def describe_missing_calls(view: View, source: str, copy: str, application: str,
     known = set(map(called_scope, calls))
     added = [str(each) for each in missing[:_NAMED_MAX] if each not in known]
     options = " ".join(
-        f"--calls {each}" for each in (*calls, *(added if mentioned or not added[1:] else ["KIND/NAME"]))
+        f"--calls {quote(each)}" for each in (*calls, *(added if mentioned or not added[1:] else ["KIND/NAME"]))
     )
     return f"the copy lacks {names}. If {application} calls {'them' if missing[1:] else 'it'}, deploy with {options}"
 

@@ -7,6 +7,7 @@ POST clones/NS   NamespaceCloneRequest   start the operation and follow it, or c
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 
 import msgspec
 from msgspec.structs import replace
@@ -86,7 +87,7 @@ async def _repeat(deps: FeatureDeps, copy: record.NamespaceCopy, request: Namesp
     ):
         raise Conflict(
             f"{copy.name} is already a copy of {copy.source} with other options. To start again, first run: "
-            f"orchestr8 delete namespace {copy.name}"
+            f"orchestr8 delete namespace {quote(copy.name)}"
         )
     if (ttl := request.ttl_seconds) is None:
         return copy.expires_at

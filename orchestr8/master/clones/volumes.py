@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import uuid
 from collections.abc import Sequence
+from shlex import quote
 
 import trio
 
@@ -73,7 +74,9 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
             continue
         name = claim["metadata"]["name"]
         if problem := access_problem(session.view, volume):
-            raise OperationFailed(problem, f"or skip it: orchestr8 annotate pvc/{name} -n {session.source} {SKIP}=true")
+            raise OperationFailed(
+                problem, f"or skip it: orchestr8 annotate pvc/{quote(name)} -n {quote(session.source)} {SKIP}=true"
+            )
         if session.parameters.from_backup:
             if read_target(session.view) is None and not session.parameters.at:
                 raise OperationFailed("the cluster has no backup target", "omit --from-backup")
@@ -81,7 +84,7 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
             raise OperationFailed(
                 f"claim {name} is on an NFS, CSI or static volume, whose data can be copied only from a backup",
                 "use --from-backup, or start with an empty volume: "
-                f"orchestr8 annotate pvc/{name} -n {session.source} {SKIP}=true",
+                f"orchestr8 annotate pvc/{quote(name)} -n {quote(session.source)} {SKIP}=true",
             )
         elif (node := rules.node_holding(volume, session.view.list(Node))) is None or not node.is_ready:
             raise OperationFailed(
@@ -212,7 +215,10 @@ async def _restore(session: CloneSession, name: str) -> None:
         await session.pause(f"restoring claim {name}")
     if operation is None or operation.status.phase != SUCCEEDED:
         cause = operation.status.message if operation is not None else "its operation was deleted"
-        hint = f"orchestr8 volume backup {name} -n {session.source}  # then clone again; or omit --from-backup"
+        hint = (
+            f"orchestr8 volume backup {quote(name)} -n {quote(session.source)}  # then clone again; or omit "
+            "--from-backup"
+        )
         raise OperationFailed(f"cannot restore claim {name}: {cause}", "" if at else hint)
     if at:
         restored = dt.datetime.fromisoformat(operation.status.result["at"]).astimezone(at.tzinfo)

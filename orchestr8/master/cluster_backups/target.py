@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -118,5 +119,5 @@ def _find_secret(view: View, params: TargetParams) -> Secret | None:
     options = "".join(f" {source.format(key)}" for key in REQUIRED_KEYS[scheme])
     raise BadRequest(
         f"{problem}: run "
-        f"`orchestr8 create secret generic {name}{options} -n {TARGET_KEY.namespace}` and pass --secret {name}"
+        f"`orchestr8 create secret generic {quote(name)}{options} -n {TARGET_KEY.namespace}` and pass --secret {name}"
     )

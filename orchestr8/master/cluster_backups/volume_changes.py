@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.replication import read_replication
@@ -36,7 +37,7 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
             lines.append(
                 f"{subject} is on {node_of(volume)}, but the backup places it on {node_of(then[name])}: its current "
                 f"data stays on {node_of(volume)}; to keep using it, first move it back with "
-                f"`orchestr8 volume move {claim_arguments(volume)} --to {node_of(then[name])} --stop-pods`"
+                f"`orchestr8 volume move {claim_arguments(volume)} --to {quote(node_of(then[name]))} --stop-pods`"
             )
     lines += (
         f"{each.describe_in_cluster()} is in no backup, so the restored workloads find it as it is now"
@@ -59,7 +60,7 @@ def _describe_replicated(volume: PersistentVolume, recorded_nodes: tuple[str, ..
     return (
         f"is on {node_of(volume)}, but the backup has its copies on {' and '.join(recorded_nodes) or 'no node'}: the "
         "masters will ask those nodes for the newest state; if the volume then stays Waiting, run "
-        f"`orchestr8 volume recover {claim_arguments(volume)} --accept-loss --from {node_of(volume)}`"
+        f"`orchestr8 volume recover {claim_arguments(volume)} --accept-loss --from {quote(node_of(volume))}`"
     )
 
 

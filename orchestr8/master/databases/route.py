@@ -8,6 +8,8 @@ POST databases/NS/NAME/restore-point                {id}, which is empty if the 
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 from msgspec.structs import replace
 
@@ -114,7 +116,7 @@ def _upgrade(deps: ApiDeps, call: Call, namespace: str, name: str, parameters: U
     if database.engine_name != POSTGRES:
         raise BadRequest(
             f"only PostgreSQL needs this command. Back up {name}, read {database.engine.title}'s upgrade notes, and "
-            f"run: orchestr8 set image deploy/{name} -n {namespace} {objects.CONTAINER}=IMAGE"
+            f"run: orchestr8 set image deploy/{quote(name)} -n {namespace} {objects.CONTAINER}=IMAGE"
         )
     if not objects.OLDEST_POSTGRES < parameters.version <= _NEWEST_VERSION:
         raise BadRequest(f"the version must be a major version above {objects.OLDEST_POSTGRES}, such as 18")

@@ -11,6 +11,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -118,14 +119,14 @@ class _Upgrade:
             self._run.print(
                 WARNING,
                 f"The claim {state.new.claim} was kept, because it may not be this upgrade's copy. If you do not need "
-                f"it: orchestr8 delete pvc/{state.new.claim} -n {session.namespace}",
+                f"it: orchestr8 delete pvc/{quote(state.new.claim)} -n {session.namespace}",
             )
         pod, old = session.server_on(state.old.claim), f"PostgreSQL {state.facts.version}"
         if pod is not None and pod.is_ready:
             return f"{old} is serving, with all of its data"
         return (
             f"The data of {old} is unchanged, but it is not ready: see "
-            f"`orchestr8 why deploy/{session.name} -n {session.namespace}`"
+            f"`orchestr8 why deploy/{quote(session.name)} -n {session.namespace}`"
         )
 
     async def _plan(self) -> bool:
@@ -138,10 +139,12 @@ class _Upgrade:
         if SOURCE_MARK in annotations_of(deployment):
             raise Conflict("a git source manages the database and would return it to the old claim: remove it first")
         if deployment["spec"].get("paused"):
-            raise Conflict(f"the rollout is paused: orchestr8 rollout resume deploy/{old.name} -n {session.namespace}")
+            raise Conflict(
+                f"the rollout is paused: orchestr8 rollout resume deploy/{quote(old.name)} -n {session.namespace}"
+            )
         if (pod := session.server_on(old.claim)) is None or not pod.is_ready:
             raise OperationFailed(
-                "the database is not ready", f"orchestr8 why deploy/{old.name} -n {session.namespace}"
+                "the database is not ready", f"orchestr8 why deploy/{quote(old.name)} -n {session.namespace}"
             )
         session.check_may_execute()  # only now, because a later refusal would leave the new server closed
         self._run.progress.step("checking the database")
@@ -160,7 +163,7 @@ class _Upgrade:
         if await session.find(CLAIM, new.claim) is not None:
             raise Conflict(
                 f"the claim {new.claim} already exists, and may have writes that {old.claim} lacks. If you do not "
-                f"need them, delete it and try again: orchestr8 delete pvc/{new.claim} -n {session.namespace}"
+                f"need them, delete it and try again: orchestr8 delete pvc/{quote(new.claim)} -n {session.namespace}"
             )
         volume = listing.find_volume(session.deps.store.view(), session.namespace, old.claim)[1]
         storage_class = old_claim["spec"].get("storageClassName", "")

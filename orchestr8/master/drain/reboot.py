@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from shlex import quote
 
 import trio
 
@@ -78,7 +79,7 @@ async def _request_reboot(session: DrainSession, name: str) -> bool:
         if not isinstance(error, Unavailable | OutcomeUnknown):  # a reboot may close the connection first
             await session.patch_node(name, {"metadata": {"annotations": {REBOOTS_FROM: None}}})
             await session.save(stage="Refused")
-            hint = f"reboot it manually, then run: orchestr8 uncordon {name}"
+            hint = f"reboot it manually, then run: orchestr8 uncordon {quote(name)}"
             raise OperationFailed(f"node {name} is drained but failed to reboot: {error.message}", hint) from error
     return False
 

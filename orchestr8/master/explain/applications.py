@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -141,7 +142,7 @@ def failed_release(view: View, obj: Object, application: str, known: Iterable[Pr
         return []
     if any(each.hurts == _subject(obj) and release.message in each.cause for each in known):
         return []
-    remedy = f"orchestr8 edit app/{application} -n {namespace}"
+    remedy = f"orchestr8 edit app/{quote(application)} -n {namespace}"
     if release.operation:
         remedy = f"{operation_command('follow', release.operation, namespace)}  # shows its log"
     cause = f"the last release failed: {release.message}"
@@ -196,10 +197,10 @@ def _describe_databases(view: View, namespace: str, pods: Iterable[Pod]) -> Iter
         server = view.get(Deployment, namespace, name)
         if server is None:
             yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
-            yield f"next:  orchestr8 database create ENGINE {name} -n {namespace} --deleted-data restore"
+            yield f"next:  orchestr8 database create ENGINE {quote(name)} -n {namespace} --deleted-data restore"
         elif DATABASE_LABEL in server.metadata.labels and not server.status.ready_replicas:
             yield f"The pods use the database {name}, which is not ready."
-            yield f"next:  orchestr8 why deploy/{name} -n {namespace}"
+            yield f"next:  orchestr8 why deploy/{quote(name)} -n {namespace}"
 
 
 def _inspect_namespace(namespace: Namespace, found: _Findings) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Sequence
+from shlex import quote
 from typing import Any
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -78,7 +79,7 @@ def explain_claim(
 def _describe_earlier(namespace: str, name: str, earlier: Sequence[EarlierData]) -> str:
     lines = [f"\nThe data of an earlier claim with this name is in {each.description}." for each in earlier]
     if source := next((each.source for each in earlier if each.source), ""):
-        lines.append(f"\nTo restore it: orchestr8 volume restore {name} -n {namespace} --from {source}")
+        lines.append(f"\nTo restore it: orchestr8 volume restore {quote(name)} -n {namespace} --from {quote(source)}")
     return "".join(lines)
 
 

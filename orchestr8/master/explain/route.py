@@ -10,6 +10,7 @@ GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which
 from __future__ import annotations
 
 from functools import cache, partial
+from shlex import quote
 
 import msgspec
 
@@ -161,11 +162,11 @@ async def _why_object(deps: FeatureDeps, call: Call) -> Response:
     if (kind := _APPLICATION_KINDS.get(plural)) is None:
         raise BadRequest(
             f"`why` takes a pod, workload, Service, Ingress, claim or namespace; for {plural}, use "
-            f"`orchestr8 describe {plural}/{name} -n {namespace}`"
+            f"`orchestr8 describe {quote(plural)}/{quote(name)} -n {namespace}`"
         )
     is_namespace = kind.name == "Namespace"
     if is_namespace and name != namespace:  # permissions apply to the namespace in the path
-        raise BadRequest(f"to explain this namespace, add `-n {name}`")
+        raise BadRequest(f"to explain this namespace, add `-n {quote(name)}`")
     await _prepare_read(deps, call)
     if not (has_path := call.may(Attributes("get", path=call.request.path))):
         call.require(Attributes("get", kind.group, plural, namespace=namespace, name=name))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
@@ -88,10 +89,10 @@ def replaced_claim_note(claim: RevertedClaim, live: Document, view: View, trash:
         restored = f"The claim {key.name} has already been restored"
         if live.get("status", {}).get("phase") == "Bound":
             return f"{restored} with its data."
-        return f"{restored}, and is waiting for its data: orchestr8 why pvc/{key.name} -n {key.namespace}"
+        return f"{restored}, and is waiting for its data: orchestr8 why pvc/{quote(key.name)} -n {key.namespace}"
     note = f"The claim {key.name} was created again and keeps its present data."
     item = trash.find_deleted(claim.volume_name, key.namespace, key.name)
     if item is None or not claim.owns(view, item.entry.origin):
         return note
-    command = f"orchestr8 volume restore {key.name} -n {key.namespace} --from {item.entry.id}"
+    command = f"orchestr8 volume restore {quote(key.name)} -n {key.namespace} --from {quote(item.entry.id)}"
     return f"{note} To restore the deleted data: {command}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from shlex import quote
 
 import msgspec
 
@@ -130,7 +131,7 @@ def choose(
     if entry.key.kind == APPLICATION_KIND and entry.reason != DELETED and _holds_unreleased_edit(json):
         raise Conflict(
             f"{label} was not reverted, because that version has an edit that was never released: "
-            f"use `orchestr8 rollback app/{entry.key.name} -n {entry.key.namespace}`"
+            f"use `orchestr8 rollback app/{quote(entry.key.name)} -n {entry.key.namespace}`"
         )
     return entry, json
 
@@ -346,8 +347,8 @@ def _rebind_volume(
             "its data belongs to a deleted namespace, and only a user who may create claims in all namespaces can "
             "bring that back."
             if note
-            else "its volume was not retained and is not in any node's trash. "
-            f"Restore a backup or a file, as in `orchestr8 volume restore {key.name} --from latest -n {key.namespace}`."
+            else "its volume was not retained and is not in any node's trash. Restore a backup or a file, as in "
+            f"`orchestr8 volume restore {quote(key.name)} --from latest -n {key.namespace}`."
         )
         plan.notes.append(f"The claim {key.name} will be restored EMPTY: {why}")
         return False

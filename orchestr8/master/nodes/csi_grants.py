@@ -7,6 +7,8 @@ enforces the access mode only for drivers that attach; this covers all drivers.
 
 from __future__ import annotations
 
+from shlex import quote
+
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.fields import change
@@ -106,7 +108,11 @@ def _check_unused(bound: BoundCsiVolume, other_nodes: list[Node]) -> None:
     for node in other_nodes:
         if bound.source.unique_name in node.status.volumes_in_use and not is_fenced(node):
             name = node.metadata.name
-            fix = "stop its pods there" if node.is_ready else f"if that host is off, run `orchestr8 node fence {name}`"
+            fix = (
+                "stop its pods there"
+                if node.is_ready
+                else f"if that host is off, run `orchestr8 node fence {quote(name)}`"
+            )
             raise Forbidden(f"Multi-Attach error: the volume allows only one node and is in use on node {name}: {fix}")
 
 

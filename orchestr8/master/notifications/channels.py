@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping
+from shlex import quote
 from typing import NoReturn
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -97,7 +98,7 @@ class Channel(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def typed(self) -> str:
         """Return the `orchestr8 notify` arguments that select this channel."""
-        return self.name if self.is_trusted else f"{self.name} -n {self.namespace}"
+        return self.name if self.is_trusted else f"{quote(self.name)} -n {self.namespace}"
 
 
 def channels(view: View) -> list[Channel]:

@@ -14,6 +14,7 @@ import datetime as dt
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import nullcontext, suppress
 from functools import partial
+from shlex import quote
 from typing import Any, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -263,7 +264,7 @@ def _describe_blocker(run: OperationRun, blocker: Blocker) -> tuple[str, str]:
     """Return its name, unless that would reveal another namespace's names, and a sentence on how to end the wait."""
     type_, namespace, name = blocker.demand.type, blocker.demand.meta.namespace, blocker.demand.meta.name
     if type_ == BUILD:  # only a drain waits for one, and its requester may list all pods
-        return f"the build in pod {namespace}/{name}", f" To stop it: orchestr8 delete pod {name} -n {namespace}"
+        return f"the build in pod {namespace}/{name}", f" To stop it: orchestr8 delete pod {quote(name)} -n {namespace}"
     permission = operation_permission("get", namespace, name)
     if namespace == run.operation.namespace or is_allowed(run.requester, permission, run.deps.store.view()):
         return f"operation {name}", f" Its requester can cancel it: {operation_command('cancel', name, namespace)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.operation import CLAIM
@@ -55,8 +56,8 @@ class DataPlan:
         if data is None and not may_create and api.view.stored(CLAIM, api.namespace, claim) is None:
             raise Conflict(
                 f"claim {claim} was deleted, and no trash or backup has its data. To bring it back anyway, or with a "
-                f"retained volume, first run `orchestr8 revert pvc/{claim} -n {api.namespace}`. The data of a deleted "
-                f"namespace returns with: orchestr8 revert namespace/{api.namespace}"
+                f"retained volume, first run `orchestr8 revert pvc/{quote(claim)} -n {api.namespace}`. The data of a "
+                f"deleted namespace returns with: orchestr8 revert namespace/{api.namespace}"
             )
         # Deleted data is better than none, but other data from a later time would not take the claim back.
         if data and data.at > at and not moment.is_undo and not (data.entry and data.entry.origin.reason == DELETED):
@@ -86,7 +87,7 @@ class DataPlan:
         if later and later.entry and not data.entry and not present_volume(api.view, api.namespace, data.claim):
             api.warn(
                 f"the later writes to the deleted claim {data.claim} stay in the trash. To get them instead: "
-                f"orchestr8 volume restore {data.claim} -n {api.namespace} --from {later.entry.id}"
+                f"orchestr8 volume restore {quote(data.claim)} -n {api.namespace} --from {quote(later.entry.id)}"
             )
 
     async def add_deleted_claim(self, versions: ClaimVersions, since: dt.datetime) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import BACKUP_PREFIX, RestoreParameters, RewindParameters
 from orchestr8.api.storage import backup_policy
@@ -41,7 +43,7 @@ async def choose_backup(api: RequesterApi, database: Database, to: str) -> Earli
     else:
         history = await read_history(api.deps, api.identity, namespace, database_claims(database))
         if (point := next((each for each in history.points() if each.backup.id == source), None)) is None:
-            command = f"orchestr8 database list-backups {database.name} -n {namespace}"
+            command = f"orchestr8 database list-backups {quote(database.name)} -n {namespace}"
             raise NotFound(f'database {database.name} has no backup "{source}": see `{command}`')
         data = EarlierClaimData.of_backup(point)
     return data

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
+from shlex import quote
 from typing import TypeVar
 
 import msgspec
@@ -150,7 +151,7 @@ class Fetch:
                 self._deps, self._namespace, self._name, partial(trio.sleep, scratch.POLL_SECONDS)
             )
         except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
-            log = f"orchestr8 logs {self._name} -n {self._namespace} --deleted"
+            log = f"orchestr8 logs {quote(self._name)} -n {self._namespace} --deleted"
             raise OperationFailed(f"PostgreSQL cannot replay the WAL: {error.message}", log) from error
         except (OperationFailed, RequestRejected) as error:
             if is_transient(error):

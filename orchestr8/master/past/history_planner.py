@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from shlex import quote
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
@@ -136,7 +137,7 @@ def _check_unmanaged(api: RequesterApi, keys: Collection[Key]) -> None:
     names = {(key.kind.partition(".")[0], key.namespace, key.name) for key in keys}
     for source in all_sources(api.view):
         if any((each.kind, each.namespace, each.name) in names for each in source.status.objects):
-            remove = f"orchestr8 source remove {source.name} -n {source.namespace}"
+            remove = f"orchestr8 source remove {quote(source.name)} -n {source.namespace}"
             raise Conflict(f"a git source would apply the present objects again. Remove it first: {remove}")
     for stored in filter(None, (api.view.stored(*key) for key in keys if key.kind == APPLICATION_KIND)):
         if stored.obj.metadata.deletion_timestamp:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Collection, Iterable
+from shlex import quote
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
@@ -88,7 +89,7 @@ def find_unprotected(
 def describe_left_alone(part: SharedPart) -> str:
     users = ", ".join(map(str, part.users))
     why = f"{users} also uses it" if len(part.users) == 1 else f"{users} also use it" if users else "it is not mounted"
-    return f"{part.name} is left as it is, because {why}. To take it back too, add --include {part.name}"
+    return f"{part.name} is left as it is, because {why}. To take it back too, add --include {quote(part.name)}"
 
 
 def key_in(api: RequesterApi, ref: Ref) -> Key:

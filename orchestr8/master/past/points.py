@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from shlex import quote
 
 from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.applications.boundary import Scope
@@ -61,7 +62,7 @@ class RestorePoints:
 
     @property
     def list_command(self) -> str:
-        return f"orchestr8 rollout history {self._name} -n {self.workload.metadata.namespace}"
+        return f"orchestr8 rollout history {quote(self._name)} -n {self.workload.metadata.namespace}"
 
     def find(self, point_id: str) -> RestorePoint | None:
         return next((each for each in self.points if each.id == point_id), None)

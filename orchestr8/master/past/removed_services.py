@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 
 from orchestr8.applications.boundary import MEMBER_KINDS, application_of
@@ -31,7 +33,9 @@ def check_no_removed_services(view: View, revisions: Ledger, namespace: str, nam
                 removed.add(service)
     if removed:
         keys = sorted((key for key in deleted if deleted[key] in removed), key=lambda key: MEMBER_KINDS.index(key.kind))
-        commands = " && ".join(f"orchestr8 revert {key.kind.lower()}/{key.name} -n {namespace} --yes" for key in keys)
+        commands = " && ".join(
+            f"orchestr8 revert {quote(key.kind.lower())}/{quote(key.name)} -n {namespace} --yes" for key in keys
+        )
         raise Conflict(
             f"nothing was changed, because the earlier release ran with {', '.join(sorted(removed))}, which app/{name} "
             f"no longer has. Deploy the earlier Compose file, or first run: {commands}"

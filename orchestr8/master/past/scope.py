@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.operation import CLAIM
@@ -33,7 +34,7 @@ class RewindSubject(NamedTuple):
     @property
     def arguments(self) -> str:
         kind = "deployment" if self.target.kind == DATABASE else self.target.kind
-        return f"{kind}/{self.target.name} -n {self.namespace}"
+        return f"{quote(kind)}/{quote(self.target.name)} -n {self.namespace}"
 
     @property
     def named(self) -> list[Workload]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from shlex import quote
 
 from orchestr8.api.operation import CLAIM
 from orchestr8.api.workloads.replicas import Deployment
@@ -82,4 +83,4 @@ def _check_revision(api: RequesterApi, workload: notes.Workload, revision: Revis
 def check_not_paused(workload: notes.Workload) -> None:
     if isinstance(workload, Deployment) and workload.spec.paused:
         name, namespace = notes.name_of(workload), workload.metadata.namespace
-        raise Conflict(f"{name} is paused; resume it first: orchestr8 rollout resume {name} -n {namespace}")
+        raise Conflict(f"{name} is paused; resume it first: orchestr8 rollout resume {quote(name)} -n {namespace}")

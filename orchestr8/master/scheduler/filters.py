@@ -12,6 +12,7 @@ Source: Kubernetes, "Assigning pods to nodes", "Taints and tolerations". The mes
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Protocol
 
 from orchestr8.api.cluster.node import Taint
@@ -84,7 +85,7 @@ class NodeUnschedulableFilter:
     def inspect(self, requirements: NodeRequirements, node: NodeInfo) -> tuple[FilterResult, ...]:
         if self.passes(requirements, node):
             return (FilterResult("cordon", True),)
-        remedy = f"orchestr8 uncordon {node.name}"
+        remedy = f"orchestr8 uncordon {quote(node.name)}"
         return (FilterResult("cordon", False, "cordoned", "node(s) were unschedulable", remedy),)
 
 
@@ -145,8 +146,8 @@ class NodeSelectorFilter:
         if not missing:
             return (FilterResult(column, True),)
         detail = ", ".join(f"has {k}={node.labels[k]}" if k in node.labels else f"no label {k}" for k, _ in missing)
-        labels = " ".join(f"{key}={value}" for key, value in missing)
-        remedy = f"orchestr8 label node {node.name} {labels}"
+        arguments = " ".join(quote(f"{key}={value}") for key, value in missing)
+        remedy = f"orchestr8 label node {quote(node.name)} {arguments}"
         if hostname := dict(missing).get(
             HOSTNAME_LABEL
         ):  # with that label, a node would pass for the one with the data

@@ -5,6 +5,8 @@ Their messages follow kube-scheduler's.
 
 from __future__ import annotations
 
+from shlex import quote
+
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.volume import TopologySelectorTerm
@@ -54,7 +56,7 @@ class VolumeNodeAffinityFilter:
         if self.passes(requirements, node):
             return (FilterResult("volumes", True),)
         if not all(any(term_matches(term, node) for term in terms) for terms in requirements.volumes.volume_node_terms):
-            command = f"orchestr8 volume move CLAIM -n NAMESPACE --to {node.name} --stop-pods"
+            command = f"orchestr8 volume move CLAIM -n NAMESPACE --to {quote(node.name)} --stop-pods"
             remedy = f"the pod's data were on {node.name} ({command})"
             return (FilterResult("volumes", False, "elsewhere", "node(s) had volume node affinity conflict", remedy),)
         if all(_has_existing(each, node) or _can_provision(each, node) for each in requirements.volumes.unbound_claims):

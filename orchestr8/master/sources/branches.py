@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
+from shlex import quote
 
 import msgspec
 import trio
@@ -173,7 +174,8 @@ def _require_deployment(view: View, source: Source) -> None:
         kind = "project" if released is not None and released.project_images else "deployment"
         raise SourceFailure(
             f"{kind} {source.name} was deleted, so new commits are not released",
-            f"orchestr8 source remove {source.name} -n {source.namespace}  # or deploy the URL again with all options",
+            f"orchestr8 source remove {quote(source.name)} -n {source.namespace}  # or deploy the URL again with all "
+            "options",
         )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterable, Iterator
+from shlex import quote
 
 from orchestr8 import limits
 from orchestr8.api.access.rbac import DEVELOPER_ROLE, GROUP, RoleBinding
@@ -39,7 +40,7 @@ def read_protected_login(view: View, namespace: str, spec: SourceSpec) -> dict[s
         raise SourceFailure(
             f"the git login {spec.secret} is not allowed for {spec.url}. Use another --secret, or ask an administrator "
             f"to add this address to its key {URL_KEY}",
-            f"orchestr8 edit secret {secret.metadata.name} -n {LOGINS_NAMESPACE}",
+            f"orchestr8 edit secret {quote(secret.metadata.name)} -n {LOGINS_NAMESPACE}",
         )
     return dict(secret.data)
 

@@ -35,7 +35,10 @@ def check_pushed_uses(
     if checkout.is_chosen or not (refused := sorted(wanted - {*allowed})):
         return
     url, entries = shlex.quote(checkout.spec.url), " --allow ".join(map(shlex.quote, (*allowed, *refused)))
-    deploy = f"orchestr8 deploy {url} --name {name} -n {checkout.secrets_namespace} --allow {entries}"
+    deploy = (
+        f"orchestr8 deploy {shlex.quote(url)} --name {shlex.quote(name)} -n {checkout.secrets_namespace} --allow "
+        f"{shlex.quote(entries)}"
+    )
     if namespace == checkout.secrets_namespace:  # a preview must not repeat production's commit
         deploy += " --again"
     # The source's status and its alert show only the message, so the command is not a hint.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from msgspec.structs import replace
 
 from orchestr8.api.operation import CANCELLED, FAILED, FINAL_PHASES, RUNNING, SUCCEEDED, WATCH, Operation
@@ -93,7 +95,8 @@ def status_with_releases(source: Source) -> SourceStatus:
     return replace(
         status,
         error=f"the release of {subject} failed: {last.message}",
-        remedy=f"orchestr8 source list {source.name} -n {source.namespace}  # then push a fix, or retry with `sync`",
+        remedy=f"orchestr8 source list {quote(source.name)} -n {source.namespace}  # then push a fix, or retry with "
+        "`sync`",
         failing_since=last.finished_at,
     )
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from shlex import quote
 
 import msgspec
 import trio
@@ -283,7 +284,7 @@ class _Sync:
         if '" cannot ' in self._errors[0].partition('User "')[2]:
             return self._reader.permissions_remedy
         if missing := re.search(r'namespaces "([a-z0-9-]+)" not found', self._errors[0]):
-            return f"orchestr8 create namespace {missing[1]}  # or add the Namespace to git"
+            return f"orchestr8 create namespace {quote(missing[1])}  # or add the Namespace to git"
         if "may have been a manifest" in self._errors[0]:
             return "fix or remove the file; if it is not a manifest, add the source again with --replace"
         return PUSH_A_FIX

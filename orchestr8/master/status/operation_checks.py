@@ -7,6 +7,7 @@ response proves nothing: another restart may be holding it.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from shlex import quote
 
 import trio
 
@@ -111,7 +112,9 @@ async def describe_outages(run: OperationRun, repair: str, known_hosts: Iterable
     for host, result in results.items():
         if is_server_error(result):
             ingress = _ingresses_by_host(deps.store.view(), namespace).get(host, "")
-            remedy = repair or f"orchestr8 why ingress/{ingress} -n {namespace}  # and read the application's log"
+            remedy = (
+                repair or f"orchestr8 why ingress/{quote(ingress)} -n {namespace}  # and read the application's log"
+            )
             since = earlier[host].since if host in earlier else now
             if host not in served.hosts:  # taking this change back would only return to the earlier outage
                 remedy = earlier[host].remedy
@@ -150,9 +153,9 @@ def _check_keeps_repair(view: View, operation: Operation) -> None:
             moved = claims_tied_to(_claim_of(spec), pods)
             for claim in (bound.claim.metadata.name for bound in snapshot_claims(view, namespace, moved)[0]):
                 raise OperationFailed(
-                    f"nothing was changed, because the site {outage.host} is down, and claim {claim} would "
-                    f"lose the restore point that repairs it. To give that up: orchestr8 delete operation {each.name} "
-                    f"-n {namespace}",
+                    f"nothing was changed, because the site {outage.host} is down, and claim {claim} would lose the "
+                    "restore point that repairs it. To give that up: "
+                    f"orchestr8 delete operation {quote(each.name)} -n {namespace}",
                     outage.remedy,
                 )
 
@@ -192,7 +195,10 @@ def _repair_command(operation: Operation) -> str:
     target, namespace = operation.spec.target, operation.namespace
     if operation.spec.type == RESTORE:
         entries = "orchestr8 volume list --deleted"
-        return f"orchestr8 volume restore {target} -n {namespace} --from ENTRY  # the previous data is in: {entries}"
+        return (
+            f"orchestr8 volume restore {quote(target)} -n {namespace} --from ENTRY  # the previous data is in: "
+            f"{entries}"
+        )
     if operation.spec.type == REWIND:
         return undo_rewind_command(operation, operation.status.result["undoPoint"])
     return ""
@@ -215,7 +221,7 @@ async def _wait_for_workloads(run: OperationRun) -> str:
                 for problem in filter(None, (pod_problem(view, pod, now) for pod in pods)):
                     if problem.lasting or problem.log is not None:
                         return f"The workload {name} is down: {problem.cause}"
-                run.print(WARNING, f"{name} is not ready yet: see `orchestr8 why {name} -n {namespace}`")
+                run.print(WARNING, f"{name} is not ready yet: see `orchestr8 why {quote(name)} -n {namespace}`")
                 break
             run.progress.step(f"waiting for the pods of {name}")
             await trio.sleep(_POLL_SECONDS)

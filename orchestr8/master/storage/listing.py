@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from shlex import quote
 
 import msgspec
 
@@ -203,6 +204,6 @@ def find(view: View, namespace: str, name: str) -> BoundClaim:
     if node is None:
         raise BadRequest(
             f'node {storage.node_of(volume)}, which held the data of "{name}", is no longer in the cluster: '
-            f"restore the data with `orchestr8 volume restore {name} -n {namespace} --from latest --to NODE`"
+            f"restore the data with `orchestr8 volume restore {quote(name)} -n {namespace} --from latest --to NODE`"
         )
     return BoundClaim(claim, volume, node)

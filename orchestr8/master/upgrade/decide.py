@@ -8,6 +8,7 @@ docs/development/design/upgrades.md.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
 from typing import Literal
 
 import msgspec
@@ -139,7 +140,7 @@ def quorum_obstacle(name: str, observation: Observation) -> str:
         return ""
     return (
         f"without {', '.join(missing)}, restarting another master would lose the quorum: start it, or if it is "
-        f"permanently lost, run orchestr8 master remove {missing[0]}"
+        f"permanently lost, run orchestr8 master remove {quote(missing[0])}"
     )
 
 

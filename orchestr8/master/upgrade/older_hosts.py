@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from shlex import quote
 
 import trio
 
@@ -37,12 +38,13 @@ def offline_obstacles(view: View, upgrade: Upgrade, oldest: str) -> Iterator[str
     if older := sorted({step.name for step in unseen if is_older(versions.get(step.name, ""), oldest)}):
         yield (
             f"{listed(older)}: offline with {versions[older[0]]}, but only {oldest} or later can be upgraded: start "
-            f"the host, upgrade to {oldest} first and repeat this upgrade, or run `orchestr8 node remove {older[0]}`"
+            f"the host, upgrade to {oldest} first and repeat this upgrade, or run "
+            f"`orchestr8 node remove {quote(older[0])}`"
         )
     if unknown := [step.name for step in unseen if step.role == MASTER and not versions.get(step.name)]:
         yield (
             f"{listed(unknown)}: offline, and may be older than {oldest}: start the host, or run "
-            f"`orchestr8 master remove {unknown[0]}`"
+            f"`orchestr8 master remove {quote(unknown[0])}`"
         )
 
 

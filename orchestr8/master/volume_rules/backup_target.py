@@ -92,10 +92,10 @@ def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tupl
     if ownership == PENDING:
         cause = "backups are paused for about three minutes: this cluster is taking the target over from its last owner"
         return cause, "orchestr8 backup target show  # backups resume by themselves, unless that cluster still runs"
-    secret = f" --secret {shlex.quote(target.secret)} -n {TARGET_KEY.namespace}" if target.secret else ""
+    option = f" --secret {shlex.quote(target.secret)} -n {TARGET_KEY.namespace}" if target.secret else ""
     return (
         "backups have stopped: another copy of this cluster owns the backup target",
-        f"orchestr8 backup target set {shlex.quote(target.address)}{secret} --take-over"
+        f"orchestr8 backup target set {shlex.quote(target.address)}{option} --take-over"
         "  # this stops the other cluster's backups; in a rehearsal, do nothing",
     )
 

@@ -6,6 +6,7 @@ A volume with such a record may not match its workload's images, so it stays loc
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 
 import msgspec
 
@@ -24,7 +25,7 @@ class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def command(self, namespace: str) -> str:
         """Return the command that finishes the rollback."""
-        return f"orchestr8 rollback {self.workload} -n {namespace} --to-point {self.snapshot}"
+        return f"orchestr8 rollback {quote(self.workload)} -n {namespace} --to-point {quote(self.snapshot)}"
 
 
 def unfinished_rollback(volume: PersistentVolume) -> RollbackRecord | None:

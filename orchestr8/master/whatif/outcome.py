@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from itertools import zip_longest
+from shlex import quote
 
 import msgspec
 import trio
@@ -284,7 +285,10 @@ def _why_stuck(trial: Trial, pod: Pod, findings: TrialFindings) -> str:
     if data is not None and data.reason == WAITING:
         return "its replicated volume would have no current copy on a ready node"
     if pod.metadata.deletion_timestamp is not None:
-        return f"it must not run twice, so it is replaced only after `orchestr8 node fence {pod.spec.node_name}`"
+        return (
+            "it must not run twice, so it is replaced only after "
+            f"`orchestr8 node fence {quote(str(pod.spec.node_name))}`"
+        )
     return "it tolerates a lost node for more than five minutes"
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
+from shlex import quote
 
 import trio
 
@@ -98,7 +99,7 @@ class _RestartTrial:
         for owner in self._owners:
             if obstacle := next(self._obstacles(owner), ""):
                 subject = subject_of(owner)
-                name = f"{subject.kind}/{subject.name}"
+                name = f"{quote(subject.kind)}/{quote(subject.name)}"
                 scale = f"\nTo accept an outage, first run: orchestr8 scale {name} -n {self._namespace} --replicas 0"
                 text = f"{name} was not stopped, because it could not start {when}: {obstacle}"
                 return text if subject.kind == "daemonset" else text + scale

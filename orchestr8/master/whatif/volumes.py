@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Collection, Iterator
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.csi_volume import allows_many_nodes
@@ -73,4 +74,4 @@ def _fencing_notes(view: View, nodes: Collection[str], may_read: MayRead) -> Ite
         keys = {key_of(each.claim) for each in bound if not allows_many_nodes(each.volume)}
         if names := [f"{key.namespace}/{key.name}" for key in sorted(keys) if may_read(*key)]:
             listed = ", ".join(names[:_VOLUMES_SHOWN])
-            yield f"Pods that use these CSI claims wait until you run `orchestr8 node fence {node}`: {listed}"
+            yield f"Pods that use these CSI claims wait until you run `orchestr8 node fence {quote(node)}`: {listed}"

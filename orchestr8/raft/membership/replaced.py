@@ -6,6 +6,8 @@ stopped, and must not create a second cluster from the obsolete state.
 
 from __future__ import annotations
 
+from shlex import quote
+
 import msgspec
 
 from orchestr8.raft.files.disk import Disk
@@ -27,10 +29,12 @@ class Replacement(msgspec.Struct, frozen=True):
         )
 
     def remedy(self, me: str) -> str:
-        return f"orchestr8 master add {me} ADDRESS  # send it to {self.peer}; {me} then copies the current state"
+        return f"orchestr8 master add {quote(me)} ADDRESS  # send it to {self.peer}; {me} then copies the current state"
 
     def message(self, me: str) -> str:
-        return f"{self.cause(me)}. Use {self.peer} instead. To bring {me} back: orchestr8 master add {me} ADDRESS"
+        return (
+            f"{self.cause(me)}. Use {self.peer} instead. To bring {me} back: orchestr8 master add {quote(me)} ADDRESS"
+        )
 
 
 async def save_replacement(disk: Disk, replacement: Replacement) -> None:

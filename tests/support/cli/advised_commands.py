@@ -47,19 +47,16 @@ class Message(NamedTuple):
 
 def python_messages(source: str) -> Iterator[Message]:
     """Yield every string, except for the docstrings that are not help texts."""
-    lines = source.split("\n")
     pending: list[tuple[ast.AST, bool, dict[str, str]]] = [(ast.parse(source), False, {})]
     while pending:
         node, is_help, known = pending.pop()
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            if not (node.decorator_list or MAY_ADVISE.search("\n".join(lines[node.lineno : node.end_lineno]))):
-                continue
             known = known | dict(_local_strings(node))
         match node:
             case ast.Expr(value=ast.Constant()) | ast.Compare() | ast.Call(func=ast.Attribute(attr="startswith")):
                 continue
             case ast.Constant(value=str()) | ast.JoinedStr():
-                yield Message(node.lineno, text := _render(node, known), is_help or "\b" in text)
+                yield Message(node.lineno, text := render(node, known), is_help or "\b" in text)
                 continue
             case ast.FunctionDef(decorator_list=[ast.Call(func=ast.Attribute(attr="command" | "group")), *_]):
                 yield Message(node.lineno, re.sub(r"(?<!\n)\n(?!\s)", " ", ast.get_docstring(node) or ""), True)
@@ -72,13 +69,15 @@ def _local_strings(function: ast.AST) -> Iterator[tuple[str, str]]:
     for node in ast.walk(function):
         match node:
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.JoinedStr()):
-                yield f"«{name}»", _render(node.value, {})
+                yield f"«{name}»", render(node.value, {})
 
 
-def _render(node: ast.expr, known: dict[str, str]) -> str:
+def render(node: ast.expr, known: dict[str, str]) -> str:
     if isinstance(node, ast.JoinedStr):
-        return "".join(_render(each, known) for each in node.values)
-    text = node.value if isinstance(node, ast.Constant) else f"«{ast.unparse(node.value)}»"
+        return "".join(render(each, known) for each in node.values)
+    if isinstance(node, ast.Constant):
+        return node.value
+    text = f"«{ast.unparse(node.value)}{':' + render(node.format_spec, {}) if node.format_spec else ''}»"
     return known.get(text, text)
 
 
@@ -95,15 +94,20 @@ def yaml_messages(source: str) -> Iterator[Message]:
             yield Message(token.start_mark.line + 1, token.value)
 
 
+def command_spans(text: str) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each orchestr8 command."""
+    for start in _START.finditer(text):
+        words = _WORDS.match(text, start.end())
+        is_set_apart = re.search(r"(?:^ *|`|: |sudo |&& |\n +)$", text[: start.start()])
+        if (is_set_apart and not _SENTENCE.match(words[0])) or words[0].split()[0] in VERBS:
+            yield start.start(), words.end()
+
+
 def check_message(message: Message) -> Iterator[tuple[str, str]]:
     """Yield the arguments of each command, and its fault or ""."""
     text = re.sub(r"\\\n *", "", message.text)
-    for start in _START.finditer(text):
-        words = _WORDS.match(text, start.end())
-        before, line, after = text[: start.start()], words[0].strip(), text[words.end() :]
-        is_set_apart = re.search(r"(?:^ *|`|: |sudo |&& |\n +)$", before) and not _SENTENCE.match(line)
-        if not (is_set_apart or line.split()[0] in VERBS):
-            continue
+    for start, end in command_spans(text):
+        before, line, after = text[:start], text[_START.match(text, start).end() : end].strip(), text[end:]
         is_advice = not after.startswith("`") or "«" in line or (_ADVISES.search(before) and not message.is_help)
         try:
             if re.match("[.,;:]", after):

@@ -12,6 +12,7 @@ from tests.support.cli.advised_commands import (
     script_messages,
     yaml_messages,
 )
+from tests.support.cli.advised_values import unquoted_in_fragments, unquoted_values
 
 PACKAGE = ROOT / "orchestr8"
 # (file, first word)
@@ -28,6 +29,7 @@ EXCEPTIONS = {
     ("manifests/manifest_text.py", "compose"): "a new project gets its own namespace",
     ("dashboard/pages/images.js", "deploy"): "a new application has no namespace yet",
 }
+HASH_INPUTS = {file for (file, _), why in EXCEPTIONS.items() if why == "the input of a hash"}
 
 
 def test_every_advised_command_can_be_pasted() -> None:
@@ -65,3 +67,33 @@ def test_each_kind_of_fault_is_found(text: str, fault: str) -> None:
     for (message,) in (python_messages(f'x = f"{text}"'), script_messages(f'x = "{text.replace("{", "${")}"')):
         ((_, found),) = check_message(message)
         assert fault in found
+
+
+@pytest.mark.slow
+def test_every_value_in_an_advised_command_is_quoted() -> None:
+    """A name, a path or an annotation may come from another user, and the reader pastes the command into a shell."""
+    faults = []
+    for pattern, read in (("*.py", python_messages), ("*.js", script_messages)):
+        for path in PACKAGE.rglob(pattern):
+            file, source = str(path.relative_to(PACKAGE)), path.read_text()
+            found = [(each.line, value) for each in read(source) for value in unquoted_values(each, source)]
+            found += unquoted_in_fragments(source) if pattern == "*.py" else ()
+            faults += [f"{file}:{line}: {value}" for line, value in found if file not in HASH_INPUTS]
+    assert not faults, "wrap these in shlex.quote:\n" + "\n".join(faults)
+
+
+@pytest.mark.parametrize(
+    ("source", "unquoted"),
+    [
+        ('x = f"see `orchestr8 logs {name} -n {pod.namespace}`, not {other}"', ["name"]),
+        ('x = f"orchestr8 logs {quote(name)} --tail {count:d} -l {LABEL} {where}"', []),
+        ('from urllib.parse import quote\nx = f"orchestr8 logs {quote(name)}"', ["quote(name)"]),
+        ('x = f"add `--name {app.given_name} -n {app.namespace}`"', ["app.given_name"]),
+        ('x = f"{name} is paused: run `docker unpause {name}`"', ["name"]),
+        ('def advise():\n  target = f"app/{name}"\n  return f"orchestr8 why {target}"', ["name"]),
+        ('where = f"{claim} -n {namespace}"', ["claim"]),
+    ],
+)
+def test_each_kind_of_unquoted_value_is_found(source: str, unquoted: list[str]) -> None:
+    found = [value for each in python_messages(source) for value in unquoted_values(each, source)]
+    assert found + [value for _, value in unquoted_in_fragments(source)] == unquoted

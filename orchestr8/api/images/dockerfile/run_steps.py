@@ -171,8 +171,8 @@ class _RunRewrite:
         if is_writable or (source and path):
             # Podman 4 would write to the source itself, and resolve a link in its path outside the source.
             helper = writer.add_helper_stage()
-            options = f"--from={plan.refer(helper, source)} " if source else ""
-            writer.write(f"COPY {options}{plan.quote_paths(path or '.', '/source')}", helper)
+            origin = f"--from={plan.refer(helper, source)} " if source else ""
+            writer.write(f"COPY {origin}{plan.quote_paths(path or '.', '/source')}", helper)
             helper.paths += [] if source else [path]
             source, path = helper, "source"
         fields = {"source": f"/{path}"}

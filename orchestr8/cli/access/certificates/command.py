@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from shlex import quote
 from typing import Any
 
 import click
@@ -273,7 +274,7 @@ def _shut_out_line(rotation: Report) -> str:
     names = ",".join(offline)
     return (
         f"The old CA is kept until {names} is back. To continue without waiting:  orchestr8 certificate "
-        f"rotate-ca --shut-out {names}"
+        f"rotate-ca --shut-out {quote(names)}"
     )
 
 

@@ -111,7 +111,7 @@ def _open_browser(url: str, port: int) -> None:
             target=webbrowser.open, args=(url,), daemon=True
         ).start()  # it may block until the browser exits
     else:
-        echo(f"Open this page. On another host, first run `ssh -L {port}:127.0.0.1:{port} THIS_HOST`.", err=True)
+        echo(f"Open this page. On another host, first run `ssh -L {port:d}:127.0.0.1:{port:d} THIS_HOST`.", err=True)
     click.echo(url, err=True)
 
 

@@ -22,7 +22,9 @@ def login_instructions(cluster: Cluster) -> list[str]:
     bundle = cluster.access.ca_pem or b""
     with suppress(Orchestr8Error):  # during a CA rotation, only the masters know which CA they currently present
         bundle = bundle and sso_api.fetch_status(cluster.access).certificate_authority.encode()
-    option = "".join(f" --ca-fingerprint {server_trust.fingerprint_of(each)}" for each in ca.split_bundle(bundle)[:1])
+    option = "".join(
+        f" --ca-fingerprint {shlex.quote(server_trust.fingerprint_of(each))}" for each in ca.split_bundle(bundle)[:1]
+    )
     return [
         "Register these redirect URIs at the provider:",
         *(f"  {uri}" for uri in uris),

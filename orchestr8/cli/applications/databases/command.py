@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import click
@@ -250,7 +251,7 @@ def _wait_for_pod(cluster: Cluster, name: str) -> str:
             is_stuck = finder.is_persistent or now - starting_at >= _STUCK_SECONDS
             if is_stuck or now - started >= _READY_SECONDS:
                 message = f"database {name} is {'not ready' if deployment['spec'].get('replicas') else 'stopped'}"
-                hint = f"orchestr8 why deploy/{name} -n {cluster.namespace}"
+                hint = f"orchestr8 why deploy/{quote(name)} -n {cluster.namespace}"
                 raise with_problem(Failure(message, hint, FAILED if is_stuck else TIMED_OUT), finder.problem)
             progress.update(
                 f"waiting until database {name} is ready", finder.problem["cause"] if finder.problem else ""

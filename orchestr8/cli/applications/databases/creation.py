@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -43,7 +44,7 @@ def create_database(
     release_asking_about_data(cluster, request, deleted_data, partial(_release, sender))
     with keeping_stdout_for_objects(sender):
         echo(f"{engine.title} is ready. To give an application its {engine.variable}:")
-        echo(f"  orchestr8 deploy . --database {name} -n {cluster.namespace}")
+        echo(f"  orchestr8 deploy . --database {quote(name)} -n {cluster.namespace}")
 
 
 def _release(sender: ChangeSender, cluster: Cluster, request: ReleaseRequest) -> None:

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from shlex import quote
 
 from orchestr8.applications.databases import dump_scripts
 from orchestr8.applications.databases.dump_text import translate_mariadb_dump, translate_postgres_dump
@@ -44,7 +45,9 @@ class _ScriptFailed(BadRequest):
 class DumpTransfer:
     def __init__(self, cluster: Cluster, database: Database, pod: str) -> None:
         if database.engine_name == "valkey":
-            hint = f"to save its files: orchestr8 volume backup {database.claim} -n {cluster.namespace} -o data.tar"
+            hint = (
+                f"to save its files: orchestr8 volume backup {quote(database.claim)} -n {cluster.namespace} -o data.tar"
+            )
             raise Failure("only PostgreSQL and MariaDB have dumps", hint, 2)
         self._cluster = cluster
         self._name = database.name
@@ -63,7 +66,7 @@ class DumpTransfer:
         script = dump_scripts.IMPORT_POSTGRES if self._is_postgres else dump_scripts.IMPORT_MARIADB
         extensions = set[str]()
         undo = ""
-        where = f"{self._name} -n {self._cluster.namespace}"
+        where = f"{quote(self._name)} -n {self._cluster.namespace}"
         try:
             deque(self._translate(path, extensions, "--schema-only"), maxlen=0)  # checks the file
             if replace and not yes:
@@ -77,7 +80,10 @@ class DumpTransfer:
                 raise Failure(f"the import was interrupted, and may have changed data: {error}", undo) from error
             hint = "to discard the database's contents first, add --replace" if "already exists" in str(error) else ""
             if name := re.search(r'permission denied to create extension "(\w+)"', str(error)):
-                hint = f"if you trust it: orchestr8 database shell {where} --admin -- -c 'create extension {name[1]}'"
+                hint = (
+                    f"if you trust it: orchestr8 database shell {where} --admin -- -c 'create extension "
+                    f"{quote(name[1])}'"
+                )
             raise Failure(f"cannot import {path}, so nothing was changed: {error}", hint) from error
         echo(f"Imported {path} into database {self._name}." + (f" To undo that:\n  {undo}" if undo else ""))
 
@@ -86,7 +92,7 @@ class DumpTransfer:
         namespace = self._cluster.namespace
         response = self._cluster.api.request("POST", f"{DATABASES_PATH}/{namespace}/{self._name}/restore-point", {})
         if point := json.loads(response.body)["id"]:
-            return f"orchestr8 rollback deploy/{self._name} -n {namespace} --with-data --to-point {point}"
+            return f"orchestr8 rollback deploy/{quote(self._name)} -n {namespace} --with-data --to-point {quote(point)}"
         printing.print_warnings(["the volume has no snapshots, so only a backup can undo a successful import"])
         if must_ask:
             confirm("Continue without a restore point?")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from shlex import quote
 
 import click
 
@@ -26,7 +27,7 @@ def find_database(cluster: Cluster, name: str) -> Database:
     """Raises Failure if there is no such database."""
     deployment = read_objects(cluster, {"Deployment": check_name(name)}).get("Deployment")
     if deployment is None or (found := Database.of(deployment)) is None:
-        create = f"orchestr8 database create postgres {name} -n {cluster.namespace}"
+        create = f"orchestr8 database create postgres {quote(name)} -n {cluster.namespace}"
         message = f"there is no database {name} in namespace {cluster.namespace}"
         raise Failure(message, f"see `orchestr8 database list -A`, or create it: {create}", NOT_FOUND)
     return found

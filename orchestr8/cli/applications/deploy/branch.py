@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 from urllib.parse import quote
 
 import msgspec
@@ -28,7 +29,10 @@ def check_not_duplicate(cluster: Cluster, url: str, default_name: str) -> None:
     for name, source in sources.items() if default_name not in sources else ():
         is_variant = source.build and (source.build.dockerfile not in ("", "Dockerfile") or source.build.target)
         if source.git and source.git.url == url and not (source.git.path or is_variant):
-            hint = f"add `--name {name}` to change it, or `--name {default_name}` for a second application"
+            hint = (
+                f"add `--name {shlex.quote(name)}` to change it, or `--name {shlex.quote(default_name)}` for a second "
+                "application"
+            )
             raise Failure(f"nothing was deployed, because app/{name} already follows this repository", hint, 2)
 
 
@@ -37,12 +41,15 @@ def follow_branch(cluster: Cluster, request: FollowRequest) -> None:
     name = request.release.application.name
     path = f"{RELEASES_PATH}/{quote(cluster.namespace)}/{quote(name)}"
     source = cluster.api.request("PUT", path, msgspec.to_builtins(request)).json()
-    spec, stop = source["spec"], f"orchestr8 source remove {name} -n {cluster.namespace}"
+    spec, stop = source["spec"], f"orchestr8 source remove {shlex.quote(name)} -n {cluster.namespace}"
     echo(sanitized(f"source/{name} follows {spec['branch'] or 'the default branch'} of {spec['url']}"), err=True)
     if "webhook" in source:
         echo(f"Webhook URL for your git server (shown only once): {webhook_url(cluster, source)}", err=True)
     if request.previews:
-        echo(f"To see the previews of other branches: orchestr8 source list {name} -n {cluster.namespace}", err=True)
+        echo(
+            f"To see the previews of other branches: orchestr8 source list {shlex.quote(name)} -n {cluster.namespace}",
+            err=True,
+        )
     source = wait_for_answer(cluster, source, _ANSWER_SECONDS)
     try:
         print_newest_release(cluster, source)
@@ -73,7 +80,7 @@ def print_newest_release(cluster: Cluster, source: Source) -> None:
 def warn_if_following(cluster: Cluster, name: str) -> None:
     with contextlib.suppress(Orchestr8Error):
         if (source := find_source(cluster, name)) is not None and source.get("application"):
-            stop = f"orchestr8 source remove {name} -n {cluster.namespace}"
+            stop = f"orchestr8 source remove {shlex.quote(name)} -n {cluster.namespace}"
             url = source["spec"]["url"]
             printing.print_warnings(
                 [f"{name} follows {url}, so the next commit replaces this release. To stop: {stop}"]

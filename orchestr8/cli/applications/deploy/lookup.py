@@ -6,6 +6,7 @@ import contextlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from shlex import quote
 
 from orchestr8.api.application import BuildOptions
 from orchestr8.applications.names import object_name
@@ -138,7 +139,7 @@ class ApplicationLookup:
         if len(matches) == 1 and (is_near or entry in cluster.read_record(_RECORD)):
             echo(f"Updating {app.argument}, which was deployed from this directory", err=True)
             return app
-        choices = " or ".join(f"`--name {each.given_name} -n {each.namespace}`" for each in matches)
+        choices = " or ".join(f"`--name {quote(each.given_name)} -n {each.namespace}`" for each in matches)
         raise Failure(
             "nothing was deployed, because it is unclear which application this directory belongs to",
             f"add {choices}, or another --name for a new application",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 import click
@@ -81,7 +82,7 @@ def rollback(
     interactive = not with_data and point is None and not to_revision
     has_timeline = is_app and interactive and print_timeline(cluster, items[0])
     if has_timeline and _is_deleted(cluster, items[0]):
-        hint = f"orchestr8 revert app/{items[0].name} -n {cluster.namespace}  # or choose a time with --at"
+        hint = f"orchestr8 revert app/{quote(items[0].name)} -n {cluster.namespace}  # or choose a time with --at"
         if options["dry_run"]:
             return
         raise Failure(f"nothing was changed, because app/{items[0].name} was deleted", hint, NOT_FOUND)

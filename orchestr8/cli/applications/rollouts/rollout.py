@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from shlex import quote
 from typing import Any
 
 import click
@@ -276,7 +277,7 @@ def _roll_back(cluster: Cluster, item: ResourceRef, number: int, *, dry_run: boo
     if workload["spec"].get("paused"):
         raise BadRequest(
             f"{item.text} is paused; resume it first: "
-            f"orchestr8 rollout resume {item.text} -n {item.namespace or cluster.namespace}"
+            f"orchestr8 rollout resume {quote(item.text)} -n {item.namespace or cluster.namespace}"
         )
     revision = rollback_target(cluster, item, workload, number)
     warn_of_overwritten_files(cluster, workload, revision.number)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from orchestr8.cli.objects.inspect.history_requests import Document, local_time, request_history
 from orchestr8.cli.objects.operations.rewind import rewind_route, target_of
 from orchestr8.cli.output import printing
@@ -16,7 +18,7 @@ def print_timeline(cluster: Cluster, item: ResourceRef) -> bool:
         printing.TextTable(["Time", "Type", "Author", "What"]).show(
             [local_time(each["time"]), each["type"], each.get("author", "-"), _describe(each)] for each in entries
         )
-        command = f"orchestr8 rollback {target_of(item)} -n {cluster.namespace}"
+        command = f"orchestr8 rollback {quote(target_of(item))} -n {cluster.namespace}"
         echo(f"To take objects and data back to just before an entry: {command} --at TIME\n")
     return bool(entries)
 
@@ -40,7 +42,10 @@ def print_restore_points(cluster: Cluster, item: ResourceRef) -> None:
         ]
         for point in sorted(points, key=lambda each: each["takenAt"])
     )
-    echo(f"To restore images and data: orchestr8 rollback {item.text} -n {item.namespace} --to-point POINT", err=True)
+    echo(
+        f"To restore images and data: orchestr8 rollback {quote(item.text)} -n {item.namespace} --to-point POINT",
+        err=True,
+    )
 
 
 def _fetch_entries(cluster: Cluster, item: ResourceRef) -> list[Document]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import datetime as dt
 import secrets
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import click
@@ -181,7 +182,9 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
     except Conflict as error:
         raise Failure(error.message, "nothing was changed", 4) from error
     echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
-    echo(f"the previous state was saved; to undo the restore: orchestr8 backup restore {done['before']}", err=True)
+    echo(
+        f"the previous state was saved; to undo the restore: orchestr8 backup restore {quote(done['before'])}", err=True
+    )
 
 
 def _volume_changes(cluster: Cluster, path: str, body: dict[str, str]) -> list[str]:

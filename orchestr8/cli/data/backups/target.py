@@ -162,7 +162,7 @@ def restic_env(
     if location.region:
         click.echo(f"export AWS_DEFAULT_REGION={shlex.quote(location.region)}")
     if location.bucket_lookup:  # restic has no variable for it
-        echo(f"Pass `-o s3.bucket-lookup={location.bucket_lookup}` to restic.", err=True)
+        echo(f"Pass `-o s3.bucket-lookup={shlex.quote(location.bucket_lookup)}` to restic.", err=True)
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

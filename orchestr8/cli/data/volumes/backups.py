@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import json
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import click
@@ -142,7 +143,9 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
         raise
     echo(f"wrote {path}, {format_size(length_bytes)}")
     if notes is not None:
-        remedy = f"orchestr8 volume move {claim} -n {cluster.namespace} --class disk --stop-pods  # or stop its pods"
+        remedy = (
+            f"orchestr8 volume move {quote(claim)} -n {cluster.namespace} --class disk --stop-pods  # or stop its pods"
+        )
         warn_of_damage(msgspec.to_builtins(notes) | {"remedy": notes.changed and remedy}, str(path))
         note_left_out(msgspec.to_builtins(notes))
 

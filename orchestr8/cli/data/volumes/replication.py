@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 from typing import Any
 
 import click
@@ -117,16 +118,16 @@ def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: boo
     plan = _request(cluster, claim, "recover", {"node": node})
     loss, others = describe_loss(plan), " and ".join(plan["otherNodes"])
     failed = plan.get("failedNode")
-    target = f"{claim} -n {cluster.namespace}"
+    target = f"{quote(claim)} -n {cluster.namespace}"
     if failed and failed != plan["node"]:
         loss += f" The disk of {failed} had an error, but may still have these writes."
     if not accept_loss:
         echo(f"{loss} You can:")
         if failed and failed != plan["node"]:
-            echo(f"- Check that disk, and keep its data: `orchestr8 volume recover {target} --from {failed}`")
+            echo(f"- Check that disk, and keep its data: `orchestr8 volume recover {target} --from {quote(failed)}`")
         elif others and not failed:
             echo(f"- Bring {others} back. The volume then continues by itself, and nothing is lost.")
-        echo(f"- Use this copy: `orchestr8 volume recover {target} --accept-loss --from {plan['node']}`")
+        echo(f"- Use this copy: `orchestr8 volume recover {target} --accept-loss --from {quote(plan['node'])}`")
         echo(f"- Restore a backup: `orchestr8 volume restore {target} --from latest`")
         purpose = "continue from this copy as it is" if failed == plan["node"] else "give up the missing writes"
         raise Failure(f"{claim} was not recovered", f"to {purpose}, add --accept-loss")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from shlex import quote
 
 import click
 
@@ -54,7 +55,7 @@ def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Fail
             if timed_out or finder.is_persistent:
                 message = f"the data of {claim} is in place, but its pods are not ready"
                 subject = waiting[0]["metadata"]["name"] if waiting else f"pvc/{claim}"
-                hint = f"orchestr8 why {subject} -n {cluster.namespace}"
+                hint = f"orchestr8 why {quote(subject)} -n {cluster.namespace}"
                 failure = Failure(message, hint, TIMED_OUT if timed_out else FAILED)
                 return with_problem(failure, finder.problem)
             progress.update(f"waiting for the pods of {claim}")

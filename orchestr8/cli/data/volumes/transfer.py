@@ -67,7 +67,7 @@ def restore(
     if source and "." in source and Path(source).is_file():
         raise click.UsageError(
             "to restore a file, omit --from: "
-            f"orchestr8 volume restore {claim} {shlex.quote(source)} -n {cluster.namespace}"
+            f"orchestr8 volume restore {shlex.quote(claim)} {shlex.quote(source)} -n {cluster.namespace}"
         )
     path = claim_path(cluster, claim, "restore")
     source_claim = ""

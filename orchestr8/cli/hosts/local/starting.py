@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from shlex import quote
 from typing import Literal
 
 from orchestr8.cli.hosts.local import units
@@ -64,5 +65,5 @@ def wait_until_active(role: str) -> None:
 
 
 def failure_hint(role: str) -> str:
-    journal = suggested_commands.as_root(f"journalctl -u {unit_of(role)}")
+    journal = suggested_commands.as_root(f"journalctl -u {quote(unit_of(role))}")
     return f"find the cause, then repeat this command to resume: {journal}"

@@ -128,7 +128,9 @@ def unset_address(cluster: Cluster, names: tuple[str, ...]) -> None:
         echo("The cluster has no floating address.")
     if desired.names and not desired.address:
         name = shlex.quote(desired.names[0])
-        echo(f"New kubeconfigs use {name}. To remove it too:  orchestr8 cluster unset-address --name {name}")
+        echo(
+            f"New kubeconfigs use {name}. To remove it too:  orchestr8 cluster unset-address --name {shlex.quote(name)}"
+        )
 
 
 def _normalize(name: str) -> str:
@@ -188,7 +190,7 @@ def _require_unused(address: str, port: int) -> None:
         return
     raise Failure(
         f"{address} is already in use by another device, so nothing was changed",
-        f"choose an unused address; if that device forwards to the masters, use --name {address} instead",
+        f"choose an unused address; if that device forwards to the masters, use --name {shlex.quote(address)} instead",
         CHECK_FAILED,
     )
 

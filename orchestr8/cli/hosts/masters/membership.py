@@ -6,6 +6,7 @@ change that would lose the quorum is rejected.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
@@ -79,8 +80,9 @@ def add(cluster: Cluster, name: str, address: str, learner: bool, quiet: bool) -
         err=True,
     )
     click.echo(
-        f"orchestr8 join {leader_address or token.rpc_address(cluster)} {join_token.text()} --master --name {name}"
-        f" --own-address {with_port(address, RPC_PORT).rpartition(':')[0].strip('[]')}{flag}"
+        f"orchestr8 join {shlex.quote(leader_address or token.rpc_address(cluster))} {shlex.quote(join_token.text())} "
+        f"--master --name {shlex.quote(name)} --own-address "
+        f"{shlex.quote(with_port(address, RPC_PORT).rpartition(':')[0].strip('[]'))}{flag}"
     )
 
 

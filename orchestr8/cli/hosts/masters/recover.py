@@ -11,6 +11,7 @@ import datetime as dt
 import random
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING
 
 import click
@@ -109,7 +110,8 @@ def recovery_next_steps(me: str, members: Members, lost: Iterable[str]) -> list[
     lines.append("Then add masters one at a time until there are three:  orchestr8 master add NAME ADDRESS")
     for name in sorted(lost):
         lines.append(
-            f"If {name} comes back: run `orchestr8 master add {name} ADDRESS` and start it; it will download the state."
+            f"If {name} comes back: run "
+            f"`orchestr8 master add {quote(name)} ADDRESS` and start it; it will download the state."
         )
     return lines
 

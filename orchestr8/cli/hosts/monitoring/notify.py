@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -108,7 +109,7 @@ def add(
     }
     _request(cluster, "POST", _path(cluster, name), keys)
     where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
-    echo(f"channel {name} added; test it with: orchestr8 notify test {name}{where}")
+    echo(f"channel {name} added; test it with: orchestr8 notify test {shlex.quote(name)}{where}")
 
 
 @notify.command()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from shlex import quote
 from typing import Any
 
 import click
@@ -79,7 +80,7 @@ def add_master_role(cluster: Cluster, name: str, timeout: str) -> None:
         except Conflict as error:
             hint = "to do it manually, run the output of this command on the host: orchestr8 token create --role master"
             raise Failure(f"cannot make node {name} a master: {error.message}", hint, 4) from error
-    hint = f"on its host: journalctl -u orchestr8-master; if it is a learner: orchestr8 master grant-vote {name}"
+    hint = f"on its host: journalctl -u orchestr8-master; if it is a learner: orchestr8 master grant-vote {quote(name)}"
     node_control.wait_while(lambda: node_control.master_wait_reason(cluster, name, must_vote=True), seconds, hint)
     echo(f"master {name} is a voter")
     print_reported_problems(cluster.api.get(MASTERS_PATH))
@@ -98,10 +99,10 @@ def remove_master_role(cluster: Cluster, name: str) -> None:
     if document is None:
         raise Conflict(
             f"master {name} has no worker: first run the output of `orchestr8 token create` on its host, or remove "
-            f"it: orchestr8 node remove {name}"
+            f"it: orchestr8 node remove {quote(name)}"
         )
     if not document_is_ready(document):
-        raise Conflict(f"node {name} is not Ready; to remove only its master: orchestr8 master remove {name}")
+        raise Conflict(f"node {name} is not Ready; to remove only its master: orchestr8 master remove {quote(name)}")
     master = node_control.master_on(document, masters)
     if master is None:
         echo(f"node {name} is not a master")
@@ -253,7 +254,7 @@ def _remove_worker(cluster: Cluster, document: node_control.Document, timeout_se
     except Conflict as error:
         if still_running:
             raise Failure(
-                still_running, f"{manual_steps}; then: orchestr8 node remove {item.name} --force", 4
+                still_running, f"{manual_steps}; then: orchestr8 node remove {quote(item.name)} --force", 4
             ) from error
         printing.print_warnings([f"its certificate remains valid: {error.message}"])
     printing.print_warnings([f"{still_running}; {manual_steps}"] if still_running else [])
@@ -278,9 +279,11 @@ def fence(cluster: Cluster, name: str) -> None:
     item = ResourceRef(cluster.find("nodes"), name)
     document = cluster.get(item)
     if document_is_ready(document):
-        raise BadRequest(f"node {name} is Ready: power it off first, or move its pods with: orchestr8 drain {name}")
+        raise BadRequest(
+            f"node {name} is Ready: power it off first, or move its pods with: orchestr8 drain {quote(name)}"
+        )
     _replace_taint(cluster, item, [TAINT])
-    echo(f"node {name} fenced: its pods are being replaced; when it is back: orchestr8 node unfence {name}")
+    echo(f"node {name} fenced: its pods are being replaced; when it is back: orchestr8 node unfence {quote(name)}")
     with contextlib.suppress(Forbidden):  # fencing requires no permission for volumes
         printing.print_warnings(
             f"the pods of {each.label} keep waiting, because {name} has its only current copy: see orchestr8 status"

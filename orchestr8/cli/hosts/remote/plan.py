@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from shlex import quote
 from typing import Literal
 
 from orchestr8.cli.hosts.remote.cluster_file import WantedHost, parse_login
@@ -234,7 +235,7 @@ def plan_upgrade(hosts: Sequence[ObservedHost], cluster: ClusterState, program: 
             *(() if cluster.leader else ("the cluster has no quorum: see `orchestr8 status`",)),
             *(f"master {name} is not among the hosts: add it" for name in cluster.masters if name not in named),
             *(
-                f"the {role} on {host} is not running: systemctl start orchestr8-{role}"
+                f"the {role} on {host} is not running: systemctl start orchestr8-{quote(role)}"
                 for host in members
                 for role in host.roles
                 if not _is_running(host, role)
@@ -388,7 +389,7 @@ def _name_conflicts(missing: Sequence[tuple[ObservedHost, str]], cluster: Cluste
         if known and not known.is_awaited and known.address not in (*host.addresses, name, host.wanted.login.host):
             yield (
                 f"the cluster already has a {role} {name} at {known.address}, which is not {host}: choose another "
-                f"name or, if that host is permanently lost: orchestr8 node remove {name}"
+                f"name or, if that host is permanently lost: orchestr8 node remove {quote(name)}"
             )
 
 

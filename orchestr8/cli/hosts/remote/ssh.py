@@ -87,7 +87,10 @@ class Ssh:
         printed = result.text
         if other := _OTHER_USER.search(printed):
             user = other[1] or other[2]
-            hint = f"log in as {user}: specify the host as {replace(login, user=user)}, or add --ssh-user {user}"
+            hint = (
+                f"log in as {user}: specify the host as {replace(login, user=user)}, or add --ssh-user "
+                f"{shlex.quote(user)}"
+            )
             raise Failure(f"{login}: {sanitized(printed.strip()[-_LINE_BYTES:])}", hint, DENIED)
         if result.returncode != 0:
             raise _failure(login, result.returncode, _error_text(result))

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from orchestr8.cli.hosts.remote import observed
@@ -195,11 +196,11 @@ class Hosts:
             self._ssh.run(login, script, *arguments, on_line=on_line, stdin=stdin)
 
     def _install(self, host: ObservedHost, roles: Sequence[str]) -> None:
-        options = [f"--role={role}" for role in roles]
+        options = [f"--role={quote(role)}" for role in roles]
         self._run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._binary())
 
     def _open_ports(self, host: ObservedHost) -> None:
-        options = [f"--role={role}" for role in host.wanted.roles]
+        options = [f"--role={quote(role)}" for role in host.wanted.roles]
         options += [f"--address={address}"] if (address := host.wanted.address or host.reached_at) else []
         self._run(host.wanted.login, _ORCHESTR8, "network", "open-ports", *options)
 

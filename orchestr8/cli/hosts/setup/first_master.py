@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
+from shlex import quote
 
 import click
 import trio
@@ -110,7 +111,9 @@ def detect_address(preferred: str) -> str:
 def choose_name(earlier: EarlierSetup, name: str | None, other_members: Collection[str]) -> str:
     """Return this master's name. Raises Failure if the options contradict the earlier setup."""
     if name and earlier.name and name != earlier.name:
-        raise Failure(f"this master is already named {earlier.name}", f"omit --name, or use --name {earlier.name}", 4)
+        raise Failure(
+            f"this master is already named {earlier.name}", f"omit --name, or use --name {quote(earlier.name)}", 4
+        )
     if (earlier.has_run or earlier.is_from_up) and not earlier.members.issuperset(other_members):
         hint = "omit --member; other masters can use the join commands that this command prints"
         raise Failure("--member cannot add masters to a cluster that already exists", hint, 4)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING
 
 import click
@@ -44,7 +45,7 @@ def start_advice(role: str) -> str:
     """Return the command that starts a role after it has been set up."""
     from orchestr8.cli.hosts.local import units
 
-    enable = suggested_commands.as_root(f"systemctl enable --now {unit_of(role)}")
+    enable = suggested_commands.as_root(f"systemctl enable --now {quote(unit_of(role))}")
     if (units.UNIT_DIR / unit_of(role)).exists():
         return enable
     return f"{suggested_commands.as_root(f'{suggested_commands.program()} install')} && {enable}"

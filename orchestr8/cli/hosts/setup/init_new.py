@@ -6,6 +6,7 @@ import datetime as dt
 import json
 import random
 from pathlib import Path
+from shlex import quote
 
 import click
 
@@ -87,7 +88,7 @@ def create_cluster(options: MasterOptions, existing: MasterSettings, members: tu
         else:
             foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")
             echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
-            echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+            echo(f"Add a worker:   orchestr8 token create --address {quote(settings.members[host])}")
     finally:
         print_recovery_key(key.text())
     setup_marker.finish(directory)
@@ -153,7 +154,7 @@ def _start(
     if not with_tokens:
         return
     join = suggested_commands.as_root(
-        f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}"
+        f"{'./' if running_tree() else ''}orchestr8 join {quote(settings.members[settings.master.name])}"
     )
     start, as_master = "" if running_tree() else " --start", "--master --worker" if also_worker else "--master"
     with access.as_administrator(settings) as cluster:

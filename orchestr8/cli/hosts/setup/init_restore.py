@@ -10,6 +10,7 @@ import datetime as dt
 import json
 import random
 from pathlib import Path
+from shlex import quote
 
 import click
 import trio
@@ -170,7 +171,7 @@ def _start(options: MasterOptions, settings: MasterSettings, *, restart: bool) -
 def _print_join_commands(settings: MasterSettings) -> None:
     """Print a command for each host of the backup that has not returned."""
     address = settings.members[settings.master.name]
-    join = suggested_commands.as_root(f"{'./' if running_tree() else ''}orchestr8 join {address}")
+    join = suggested_commands.as_root(f"{'./' if running_tree() else ''}orchestr8 join {quote(address)}")
     with access.as_administrator(settings) as cluster:
         masters = {each["name"] for each in node_control.list_masters(cluster) if each.get("id") == INVITED}
         described = (node["metadata"] for node in cluster.list(cluster.find("nodes"), None))

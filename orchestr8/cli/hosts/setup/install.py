@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -93,13 +94,13 @@ def _is_set_up(role: str) -> bool:
 
 def _next_steps(roles: Sequence[str]) -> str:
     if active := units.active_roles():
-        restart = suggested_commands.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
+        restart = suggested_commands.as_root(f"systemctl restart {shlex.join(map(unit_of, active))}")
         return f"Next, restart to use this version:  {restart}"
     program = suggested_commands.as_root(suggested_commands.program())
     if not units.is_systemd_running():
         return f"systemd is not running on this host. Next:  {program} up"
     if kept := [role for role in roles if _is_set_up(role)]:
-        enable = suggested_commands.as_root(f"systemctl enable --now {' '.join(map(unit_of, kept))}")
+        enable = suggested_commands.as_root(f"systemctl enable --now {shlex.join(map(unit_of, kept))}")
         return f"This host is already set up. Next:  {enable}"
     worker = " --worker" if "worker" in roles else ""
     return f"Next, unless this host will join an existing cluster:  {program} master init{worker}"

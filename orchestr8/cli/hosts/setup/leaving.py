@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
+from shlex import quote
 
 import trio
 
@@ -123,7 +124,7 @@ def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, se
     try:
         _drain(cluster, settings, force, seconds)
     except (Unavailable, Forbidden) as error:
-        raise type(error)(f"{error.message}; on a master instead: orchestr8 node remove {name}") from error
+        raise type(error)(f"{error.message}; on a master instead: orchestr8 node remove {quote(name)}") from error
     stop_worker(settings, with_pods=True)
     leftovers = removal.podman_leftovers(settings)
     removal.remove_from_podman(removal.PodmanLeftovers(leftovers.pods, []))
@@ -215,7 +216,7 @@ def _remove_context(path: Path, ca_pem: bytes) -> None:
     except Orchestr8Error:  # the file is not a kubeconfig, so it has no context of ours
         return
     if context:
-        echo(f"not removed: context {context} in {path}; to remove it: kubectl config delete-context {context}")
+        echo(f"not removed: context {context} in {path}; to remove it: kubectl config delete-context {quote(context)}")
     elif existed and not path.exists():
         echo(f"removed {path}")
         with contextlib.suppress(OSError):  # the directory is not empty

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import shlex
 import time
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
@@ -155,7 +156,7 @@ def _missing_claims(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_
         for volume in pod["spec"].get("volumes") or ():
             name = volume.get("persistentVolumeClaim", {}).get("claimName")
             if name and namespace in namespaces and (namespace, name) not in existing:
-                search = f"`orchestr8 why pvc/{name} -n {namespace}` looks for its backups"
+                search = f"`orchestr8 why pvc/{shlex.quote(name)} -n {namespace}` looks for its backups"
                 yield _Delay(f"the claim {namespace}/{name} does not exist: {search}", is_lost=True)
 
 

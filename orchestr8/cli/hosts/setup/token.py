@@ -12,6 +12,7 @@ import datetime as dt
 import json
 import random
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -68,7 +69,7 @@ def create(
         return
     options = " --master" if role == "master" else ""
     options += f" --name {name.lower() or 'NAME'}" if name or options else ""
-    click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{options}")
+    click.echo(f"orchestr8 join {quote(address or rpc_address(cluster))} {quote(join_token.text())}{options}")
     where = "the new host" if uses == 1 else f"up to {uses} new hosts"
     echo(f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True)
     echo("If orchestr8 is not installed there, copy the binary first and run it as ./orchestr8.", err=True)
@@ -145,7 +146,10 @@ def member_line(member: str, data_dir: Path | None, config: Path | None) -> str:
         ca_sha256=ca.spki_sha256(authority.certificate_pem),
         now=dt.datetime.now(dt.UTC),
     )
-    return f"orchestr8 join {settings.members[settings.master.name]} {join_token.text()} --master --name {member}"
+    return (
+        f"orchestr8 join {quote(settings.members[settings.master.name])} {quote(join_token.text())} --master --name "
+        f"{quote(member)}"
+    )
 
 
 @token.command("list")

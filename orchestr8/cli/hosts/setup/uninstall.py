@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING
 
 import click
@@ -82,7 +83,7 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
             _remove_program()
     if tree.running_tree() is None:
         if sys.prefix != sys.base_prefix:
-            echo(f"not removed: this program; to remove it: rm -r {sys.prefix}")
+            echo(f"not removed: this program; to remove it: rm -r {quote(sys.prefix)}")
     elif not everything:
         echo("not removed: this program; to remove it: orchestr8 uninstall --all")
     elif _FROM_PACKAGE.exists():
@@ -163,7 +164,7 @@ def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None
     name = settings.worker.name
     if not name or not settings.worker.masters:
         return
-    hint = f"from another host: orchestr8 delete node {name}"
+    hint = f"from another host: orchestr8 delete node {quote(name)}"
     if leftovers.pods:
         echo(f"node {name} stays in the cluster because its pods are still running; once they stop, {hint}", err=True)
         return

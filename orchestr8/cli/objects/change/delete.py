@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 import click
@@ -119,7 +120,7 @@ def wait_for_deletion(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], 
                     where = f" -n {item.namespace}" if item.namespace else ""
                     raise Failure(
                         f"timed out waiting for {item.text} to be deleted",
-                        f"check what is blocking it: orchestr8 describe {item.text}{where}",
+                        f"check what is blocking it: orchestr8 describe {quote(item.text)}{where}",
                         TIMED_OUT,
                     )
                 progress.update(f"waiting for {item.text} to be deleted")

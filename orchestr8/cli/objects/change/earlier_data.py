@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -34,7 +35,7 @@ def warn_of_earlier_data(cluster: Cluster, claim: dict[str, Any]) -> None:
     except Orchestr8Error:
         return  # the remaining objects must still be applied
     for place in found[:1]:
-        restore = f"orchestr8 volume restore {name} -n {namespace} --from {place['source']}"
+        restore = f"orchestr8 volume restore {shlex.quote(name)} -n {namespace} --from {shlex.quote(place['source'])}"
         advice = f". To restore it: {restore}" if place["source"] else ""
         printing.print_warnings(
             [f"claim {name} starts empty, but the data of an earlier claim is in {place['description']}{advice}"]

@@ -7,6 +7,7 @@ import contextlib
 import functools
 import os
 from collections.abc import Callable, Iterator
+from shlex import quote
 
 import click
 
@@ -79,7 +80,7 @@ def _advice(cluster: Cluster, name: str, keys: set[str]) -> Iterator[str]:
             if not all(why for _, why in uses):
                 application = labels.get(FOLLOWS) or labels.get(APPLICATION_LABEL)
                 how = f"deploy {application} again, or run" if application else "run"
-                command = f"orchestr8 rollout restart {what} -n {cluster.namespace}"
+                command = f"orchestr8 rollout restart {quote(what)} -n {cluster.namespace}"
                 yield f"{what} keeps the old value until you {how}: {command}"
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 import string
+from shlex import quote
 from typing import Any
 
 import click
@@ -133,7 +134,7 @@ def debug(
             raise BadRequest(
                 f"container {container['name']} has already exited ({terminated.get('reason')}, exit code "
                 f"{terminated.get('exitCode')}): see "
-                f"orchestr8 logs {name} -c {container['name']} -n {cluster.namespace}"
+                f"orchestr8 logs {quote(name)} -c {quote(container['name'])} -n {cluster.namespace}"
             )
         raise SystemExit(attach_to(cluster, pod, container["name"], with_stdin=True, tty=tty))
 

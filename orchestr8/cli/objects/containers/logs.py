@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import sys
 import threading
+from shlex import quote
 from typing import Any
 
 import click
@@ -215,7 +216,7 @@ def _select_pods(
             pods, named = find_pods(cluster, what)
         except NotFound as error:
             if not deleted and kind == "Pod":
-                kept = f"orchestr8 logs {name} --deleted -n {cluster.namespace}"
+                kept = f"orchestr8 logs {quote(name)} --deleted -n {cluster.namespace}"
                 raise Failure(error.message, f"check its namespace, or if it was deleted: {kept}", NOT_FOUND) from error
             if not deleted:
                 raise

@@ -81,7 +81,9 @@ def creates(
 
     def with_options(function: Callable[..., Document]) -> click.Command:
         @click.command(
-            name, epilog="\b\nExamples:\n" + "\n".join(f"  orchestr8 create {line}" for line in examples.splitlines())
+            name,
+            epilog="\b\nExamples:\n"
+            + "\n".join(f"  orchestr8 create {arguments}" for arguments in examples.splitlines()),
         )
         @click.option("--save-config", is_flag=True, help="Record the last-applied annotation for a later `apply`.")
         @with_change_options

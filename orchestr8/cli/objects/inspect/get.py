@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from shlex import quote
 from typing import Any, TypeVar
 
 import click
@@ -131,7 +132,7 @@ class ListQuery:
             except NotFound as error:
                 if self.ignore_not_found:
                     return
-                listing = f"list the existing objects: orchestr8 get {item.resource.plural} -A"
+                listing = f"list the existing objects: orchestr8 get {quote(item.resource.plural)} -A"
                 raise Failure(error.message, _hint_at_applications(cluster, item) or listing, NOT_FOUND) from error
             yield page
             token = (page.get("metadata") or {}).get("continue") or ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from shlex import quote
 from typing import Any
 
 import click
@@ -106,7 +107,7 @@ def wait(
     if overdue:
         raise Failure(
             f"timed out waiting for {' and '.join(conditions)} of {', '.join(each.text for each in overdue)}",
-            f"for details: orchestr8 describe {overdue[0].text} -n {overdue[0].namespace or cluster.namespace}",
+            f"for details: orchestr8 describe {quote(overdue[0].text)} -n {overdue[0].namespace or cluster.namespace}",
             TIMED_OUT,
         )
 

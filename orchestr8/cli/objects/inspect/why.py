@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -58,7 +59,8 @@ def why(cluster: Cluster, what: str, output_format: str | None) -> None:
     if kind and kind not in _WITHOUT_DISCOVERY and (resource := cluster.find(kind)).plural == "applications":
         if not resource.is_application:
             raise BadRequest(
-                f"`why` does not explain {resource.full_name}: use `orchestr8 describe {what} -n {cluster.namespace}`"
+                f"`why` does not explain {resource.full_name}: use "
+                f"`orchestr8 describe {shlex.quote(what)} -n {cluster.namespace}`"
             )
         SelectionOptions().objects(cluster, [what])  # if it is missing, this names the namespace that has it
     if kind:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 from urllib.parse import quote
 
 import msgspec
@@ -49,7 +50,7 @@ def resolve_operations(cluster: Cluster, what: str, *, or_last: bool = False) ->
     if or_last and found:
         return [max(found, key=lambda each: each["metadata"]["creationTimestamp"])["metadata"]["name"]]
     SelectionOptions().objects(cluster, [what])  # raises an error if the object is missing
-    hint = f"to go back to an earlier revision: orchestr8 rollback {what} -n {cluster.namespace}"
+    hint = f"to go back to an earlier revision: orchestr8 rollback {shlex.quote(what)} -n {cluster.namespace}"
     raise Failure(f"no release or rewind of {what} is running", hint, NOT_FOUND)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import re
+import shlex
 import sys
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -154,7 +155,7 @@ def _describe_plan(request: RewindRequest, plan: Document) -> Iterator[str]:
         yield f"A later restore point has the same images: --to-point {plan['laterPoint']}"
     if plan["pausesBranch"]:
         name = plan["scope"].partition("/")[2]
-        yield f"Pushes are not released until you run: orchestr8 source sync {name} -n {request.namespace}"
+        yield f"Pushes are not released until you run: orchestr8 source sync {shlex.quote(name)} -n {request.namespace}"
 
 
 def _describe_files(files: Document) -> Iterator[str]:
@@ -169,7 +170,10 @@ def _describe_disagreement(request: RewindRequest, plan: Document) -> Iterator[s
         return
     yield f"The data of claim {times[0][1]} is {printing.format_age(int(gap))} older than that of claim {times[-1][1]}."
     if plan["agreesAt"]:
-        command = f"orchestr8 rollback {request.target} -n {request.namespace} --at '{local_time(plan['agreesAt'])}'"
+        command = (
+            f"orchestr8 rollback {shlex.quote(request.target)} -n {request.namespace} --at "
+            f"{shlex.quote(local_time(plan['agreesAt']))}"
+        )
         yield f"For the nearest moment at which they agree: {command}"
 
 

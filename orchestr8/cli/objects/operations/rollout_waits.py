@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from shlex import quote
 
 from orchestr8.api import operation
 from orchestr8.applications.followers import FOLLOWER_KINDS, FOLLOWS, is_up_to_date
@@ -39,7 +40,7 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
             timed_out = cluster.clock.monotonic_seconds() >= deadline
             finder.check(workload, force=timed_out)
             if timed_out or finder.is_persistent:
-                hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
+                hint = f"for details: orchestr8 describe {quote(item.text)} -n {namespace}"
                 raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
             progress.update(text, finder.problem["cause"] if finder.problem else "")
             cluster.clock.sleep(_POLL_SECONDS)
@@ -80,7 +81,9 @@ def wait_for_application(cluster: Cluster, item: ResourceRef, generation: int, w
             progress.update(f"waiting for the release of app/{app.name}", app.status.message)
             cluster.clock.sleep(_POLL_SECONDS)
     if followed and release and release.generation == generation > 0 and release.phase != operation.SUCCEEDED:
-        retry = f"""orchestr8 patch {app.argument} --type merge -p '{{"spec":{{"attempt":{app.spec.attempt + 1}}}}}'"""
+        retry = (
+            f"""orchestr8 patch {app.argument} --type merge -p '{{"spec":{{"attempt":{app.spec.attempt + 1:d}}}}}'"""
+        )
         echo(f"Applying the same spec again only repeats this result. To try again: {retry}", err=True)
     if followed and followed.operation:
         cluster.namespace = app.namespace

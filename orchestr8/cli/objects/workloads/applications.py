@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
+from shlex import quote
 from typing import Any, NamedTuple
 
 from orchestr8.api.application import KIND, PLURAL, ApplicationSpec, ApplicationStatus
@@ -36,7 +37,7 @@ class LiveApplication(NamedTuple):
 
     @property
     def argument(self) -> str:
-        return f"app/{self.name} -n {self.namespace}"
+        return f"app/{quote(self.name)} -n {self.namespace}"
 
     @property
     def given_name(self) -> str:
@@ -124,6 +125,6 @@ def all_workloads(cluster: Cluster, items: Iterable[ResourceRef]) -> list[Resour
 def hint_at_namespaces(cluster: Cluster, name: str = "") -> str:
     """Name the other namespaces that have this application, or any. A Compose project has a namespace of its own."""
     found = {each.namespace for each in list_applications(cluster, None) if name in ("", each.name)}
-    options = " or ".join(f"`-n {each}`" for each in sorted(found - {cluster.namespace})[:_NAMESPACES_SHOWN])
+    options = " or ".join(f"`-n {quote(each)}`" for each in sorted(found - {cluster.namespace})[:_NAMESPACES_SHOWN])
     subject = f"app/{name} is in another namespace" if name else "Other namespaces have applications"
     return options and f"{subject}: add {options}, or list all with `orchestr8 get apps -A`"

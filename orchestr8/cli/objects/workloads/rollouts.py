@@ -5,6 +5,7 @@ The rules are those of ``kubectl rollout status``.
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 from urllib.parse import quote
 
@@ -53,7 +54,10 @@ def rollout_progress(workload: Document) -> tuple[bool, str]:
 def _pod_progress(pod: Document) -> tuple[bool, str]:
     name, phase = pod["metadata"]["name"], (pod.get("status") or {}).get("phase")
     if phase == "Failed":
-        raise Failure(f"pod {name} has failed", f"for details: orchestr8 why {name} -n {pod['metadata']['namespace']}")
+        raise Failure(
+            f"pod {name} has failed",
+            f"for details: orchestr8 why {shlex.quote(name)} -n {pod['metadata']['namespace']}",
+        )
     if phase == "Succeeded":
         return True, f"pod {name} has succeeded"
     return (True, f"pod {name} is ready") if document_is_ready(pod) else (False, f"pod {name} is not ready")
@@ -67,7 +71,7 @@ def _deployment_progress(deployment: Document) -> tuple[bool, str]:
         if condition.get("type") == "Progressing" and condition.get("reason") == "ProgressDeadlineExceeded":
             raise Failure(
                 f"deployment {name} exceeded its progress deadline",
-                f"orchestr8 why deploy/{name} -n {deployment['metadata']['namespace']}",
+                f"orchestr8 why deploy/{shlex.quote(name)} -n {deployment['metadata']['namespace']}",
             )
     if updated < desired:
         return False, f"deployment {name}: {updated} of {desired} new replicas created"
@@ -167,7 +171,7 @@ def job_progress(job: Document) -> tuple[bool, str]:
     if "Failed" in true_conditions:
         raise Failure(
             f"job {name} has failed: {true_conditions['Failed'].get('message', '')}",
-            f"for details: orchestr8 logs job/{name} -n {job['metadata']['namespace']}",
+            f"for details: orchestr8 logs job/{shlex.quote(name)} -n {job['metadata']['namespace']}",
         )
     if "Complete" in true_conditions:
         return True, f"job {name} is complete: {succeeded} succeeded"

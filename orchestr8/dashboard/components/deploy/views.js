@@ -1,6 +1,6 @@
 // Renders a deployment plan, and the result of a deployment.
 
-import { command, h, notice, status } from "../../lib/ui.js";
+import { command, h, notice, quote, status } from "../../lib/ui.js";
 import { logFigure } from "../crash_log.js";
 import { diffView } from "../diff.js";
 import { yamlView } from "../yaml.js";
@@ -63,7 +63,7 @@ export function siteView(namespace, host, { url, addresses, addressAdvice, issue
         h("a", file, "download the CA"),
         " and import it into your browser. This command prints the same file:",
       ),
-      command(`orchestr8 certificate ingress-ca ${caHosts.join(" ")} -n ${namespace}`),
+      command(`orchestr8 certificate ingress-ca ${caHosts.map(quote).join(" ")} -n ${namespace}`),
     ],
   ];
 }

@@ -63,7 +63,10 @@ export function commandFor({ namespace, kind, name }, request) {
   const included = include.map((each) => ` --include ${quote(each)}`).join("");
   if (to === "backup/latest") return `orchestr8 database restore ${quote(name)} -n ${quote(namespace)}`;
   if (to === "previous") return `orchestr8 rollout undo ${named(subject)}`;
-  if (to.startsWith("revision/")) return `orchestr8 rollout undo ${named(subject)} --to-revision ${to.split("/")[1]}`;
+  if (to.startsWith("revision/"))
+    return `orchestr8 rollout undo ${named(subject)} --to-revision ${quote(to.split("/")[1])}`;
   if (!isTime(to)) return `orchestr8 rollback ${named(subject)} --to-point ${quote(to)}${included}`;
-  return data ? `orchestr8 rollback ${named(subject)} --at ${to}${included}` : `orchestr8 revert ${named(subject)}`;
+  return data
+    ? `orchestr8 rollback ${named(subject)} --at ${quote(to)}${included}`
+    : `orchestr8 revert ${named(subject)}`;
 }

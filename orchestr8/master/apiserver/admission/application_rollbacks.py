@@ -5,6 +5,7 @@ This is done here because kubectl, too, replaces a Deployment's annotations with
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 from orchestr8.api.encoding import codec
@@ -58,8 +59,9 @@ def check_suits_data(old: Any, new: Any, identity: Identity, view: View) -> None
             where = f"-n {old.metadata.namespace}"
             raise Conflict(
                 f"a rehearsal has shown that revision {revision_number(broken)} fails on the migrated data. To go "
-                f"back with the data, choose a time from `orchestr8 rollback app/{name} {where}`. To go back without "
-                f"it, first run `orchestr8 annotate rs/{broken.metadata.name} {where} {BROKEN_BY_MIGRATION}-`"
+                f"back with the data, choose a time from `orchestr8 rollback app/{quote(name)} {where}`. To go back "
+                "without it, first run "
+                f"`orchestr8 annotate rs/{quote(broken.metadata.name)} {where} {BROKEN_BY_MIGRATION}-`"
             )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -84,7 +85,8 @@ def _own_fields(request: AdmissionRequest, stored: Application, spec: Applicatio
     if earlier and stored.has_new_spec:
         raise Conflict(
             f"application {request.name} was not changed, because an edit by {earlier.owner.user} is waiting for its "
-            f"release. Try again afterwards: see `orchestr8 describe app {request.name} -n {request.target.namespace}`"
+            "release. Try again afterwards: see "
+            f"`orchestr8 describe app {quote(request.name)} -n {request.target.namespace}`"
         )
     if release and release.phase in (FAILED, CANCELLED) and stored.status.held_for:
         author = f" by {earlier.owner.user}" if earlier else ""
@@ -112,8 +114,8 @@ def _check_revert(request: AdmissionRequest, spec: ApplicationSpec, old: Applica
     if grants:
         raise Forbidden(
             f"application {name} was not reverted, because it would {grants[0]} with your permissions: use "
-            f"`orchestr8 rollback app/{name} -n {namespace}`, or allow that with "
-            f"`orchestr8 edit app/{name} -n {namespace}`"
+            f"`orchestr8 rollback app/{quote(name)} -n {namespace}`, or allow that with "
+            f"`orchestr8 edit app/{quote(name)} -n {namespace}`"
         )
 
 
@@ -134,7 +136,10 @@ def admit_deletion(obj: Any, view: View, context: AdmissionContext) -> Any:
         add_warnings(["the branch is no longer followed, and any previews are deleted with their data"])
     if members.workloads:
         add_warnings(
-            [f"to bring it back, without its earlier revisions: orchestr8 revert app/{meta.name} -n {meta.namespace}"]
+            [
+                "to bring it back, without its earlier revisions: "
+                f"orchestr8 revert app/{quote(meta.name)} -n {meta.namespace}"
+            ]
         )
     marked = with_writer(view, app, new_owner(context.identity, view, context.now), is_deletion=True).obj
     return with_metadata(marked, finalizers=tuple(dict.fromkeys((*meta.finalizers, FINALIZER))))
@@ -152,12 +157,16 @@ def _deletion_warnings(members: ApplicationMembers) -> Iterator[str]:
 
     for database in members.databases:
         name = database.metadata.name
-        yield kept(f"the database {name} is", [database], f"To delete it: orchestr8 database delete {name} {where}")
+        yield kept(
+            f"the database {name} is", [database], f"To delete it: orchestr8 database delete {quote(name)} {where}"
+        )
     for name, claim in claims.items():
         if DATABASE_LABEL not in claim.metadata.labels:
-            yield kept(f"the claim {name} is", [claim], f"To delete its data: orchestr8 delete pvc {name} {where}")
+            yield kept(
+                f"the claim {name} is", [claim], f"To delete its data: orchestr8 delete pvc {quote(name)} {where}"
+            )
     if variables:
-        selector = f"{APPLICATION_LABEL}={members.name}"
+        selector = f"{APPLICATION_LABEL}={quote(members.name)}"
         yield kept(
             "the secret variables are", variables, f"To delete them: orchestr8 delete secret -l {selector} {where}"
         )

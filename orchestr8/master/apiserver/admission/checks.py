@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import islice
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -281,7 +282,7 @@ def _check_git_login(request: AdmissionRequest) -> tuple[str, ...]:
         raise Forbidden(
             f'secrets "{request.name}" is forbidden: this git login is kept where developers cannot read it. Choose '
             "another name, or change it as an administrator with: "
-            f"orchestr8 edit secret {login.name} -n {login.namespace}"
+            f"orchestr8 edit secret {quote(login.name)} -n {login.namespace}"
         )
     return ()
 

@@ -7,6 +7,7 @@ applications and databases are guarded, so other manifests behave as in Kubernet
 from __future__ import annotations
 
 from collections.abc import Iterable
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.network.request_holds import held_services
@@ -37,7 +38,7 @@ def check_pod_can_return(view: View, deployment: Deployment) -> None:
             raise Conflict(
                 f"deployment/{name} was not changed, because its pod would stop and could not start again: its volume "
                 f"is on a {state} node. First run `orchestr8 {remedy}`, or accept an outage "
-                f"with `orchestr8 scale deployment/{name} -n {namespace} --replicas 0`"
+                f"with `orchestr8 scale deployment/{quote(name)} -n {namespace} --replicas 0`"
             )
 
 
@@ -52,7 +53,7 @@ def check_no_restart(view: View, old: Node, node: Node) -> None:
             name = node.metadata.name
             raise Conflict(
                 f"node/{name} was not changed, because a pod whose volume is only there is restarting, and could not "
-                f"return. Try again in a few seconds, or stop the node's pods with `orchestr8 drain {name}`"
+                f"return. Try again in a few seconds, or stop the node's pods with `orchestr8 drain {quote(name)}`"
             )
 
 

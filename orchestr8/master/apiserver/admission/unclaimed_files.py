@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from shlex import quote
 from typing import Any
 
 import trio
@@ -76,7 +77,7 @@ async def describe_endangered(deps: FeatureDeps, main: Deployment, ignored: Coll
         for pod, volumes in await anonymous_volumes(deps, deployment, ignored, node):
             for path in (each.path for each in volumes or () if each.has_own_files):
                 name = main.metadata.name
-                carry = f"deploy {name} again with `--volume {candidate_names(name, path)[0]}:{path}`"
+                carry = f"deploy {name} again with `--volume {quote(candidate_names(name, path)[0])}:{quote(path)}`"
                 remedy = carry if deployment is main else save_command(pod, deployment, path)
                 return f"{describe_files(pod, path)}. To keep them, {remedy}. {describe_discarding(path)}"
     return ""
@@ -88,14 +89,14 @@ def describe_files(pod: Pod, path: str) -> str:
 
 
 def describe_discarding(path: str) -> str:
-    return f"If they may be lost, deploy with `--ephemeral-path {path}`"
+    return f"If they may be lost, deploy with `--ephemeral-path {quote(path)}`"
 
 
 def save_command(pod: Pod, deployment: Deployment, path: str) -> str:
     where = f"-n {pod.metadata.namespace}"
     return (
-        f"run `orchestr8 cp {where} {pod.metadata.name}:{path} ./saved`, and stop the pod with "
-        f"`orchestr8 scale deploy/{deployment.metadata.name} {where} --replicas 0`"
+        f"run `orchestr8 cp {where} {quote(pod.metadata.name)}:{quote(path)} ./saved`, and stop the pod with "
+        f"`orchestr8 scale deploy/{quote(deployment.metadata.name)} {where} --replicas 0`"
     )
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from shlex import quote
 
 import trio
 
@@ -76,7 +77,7 @@ class Aggregator:
             return listing
         if not has_condition(api_service, AVAILABLE):
             raise unavailable(
-                f"service unavailable: run `kubectl describe apiservice {api_service.metadata.name}` for details"
+                f"service unavailable: run `kubectl describe apiservice {quote(api_service.metadata.name)}` for details"
             )
         is_long_running = is_upgrade_request(request) or needed.verb == "watch" or request.query.flag("follow")
         return RelayedResponse(partial(self._client.forward, api_service, request, watch=is_long_running))

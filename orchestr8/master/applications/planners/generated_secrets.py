@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Collection, Mapping
+from shlex import quote
 
 from orchestr8.applications.boundary import referenced_names
 from orchestr8.applications.objects import Document, annotations_of
@@ -21,7 +22,7 @@ async def missing_secrets(
     in_data = {name for each in live for name in annotations_of(each).get(USED_VALUES, "").split(",")}
     for variable, value in given.items():
         name = secret_name(project, variable)
-        where = f"secret/{name} -n {api.namespace}"
+        where = f"secret/{quote(name)} -n {api.namespace}"
         if secret := await api.find("Secret", name):
             stored[variable] = base64.b64decode(secret.get("data", {}).get(VALUE_KEY, "")).decode(errors="replace")
             if not stored[variable] or value not in ("", stored[variable]):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.upgrade_gate import Feature, node_versions, require_upgraded
@@ -107,7 +108,10 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
         names = ", ".join(name for name, _ in moves)
         raise OperationFailed(
             f"{names}: the data is on another node than the other mounts of its services; no service was changed",
-            "; ".join(f"orchestr8 volume move {name} -n {api.namespace} --to {to} --stop-pods" for name, to in moves),
+            "; ".join(
+                f"orchestr8 volume move {quote(name)} -n {api.namespace} --to {quote(to)} --stop-pods"
+                for name, to in moves
+            ),
             Conflict.code,
         )
 
@@ -141,7 +145,8 @@ def check_databases(namespace: str, plan: ReleasePlan, live: _Live) -> None:
             if name in new and (old := before.get(variable, name)) != name:
                 raise OperationFailed(
                     f"x-orchestr8.databases.{name}: {workload.title} would get an empty database in place of {old}",
-                    f"correct the name, or first run: orchestr8 database create {new[name]} {name} -n {namespace}",
+                    "correct the name, or first run: "
+                    f"orchestr8 database create {quote(new[name])} {quote(name)} -n {namespace}",
                     Conflict.code,
                 )
 
@@ -159,7 +164,7 @@ async def _check_external(api: RequesterApi, external: ExternalObject) -> None:
     if found and (not external.item or external.item in {**found.get("data", {}), **found.get("binaryData", {})}):
         return
     verb = {"Secret": "secret generic", "ConfigMap": "configmap"}.get(external.kind)
-    hint = f"orchestr8 create {verb} {external.name} -n {api.namespace} --from-file={external.item}=FILE"
+    hint = f"orchestr8 create {verb} {quote(external.name)} -n {api.namespace} --from-file={quote(external.item)}=FILE"
     hint = hint if verb else f"create that claim in namespace {api.namespace}, or remove `external`"
     if not api.has_namespace:
         hint = f"orchestr8 create namespace {api.namespace} && {hint}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.inspection import IF_PRESENT, ImageReport
@@ -195,8 +196,8 @@ class ProjectImages:
 def describe_unsaved_data(service: str, container: LiveContainer, paths: Sequence[str]) -> tuple[str, str]:
     """Return the problem and its remedy."""
     pod, data = as_type(Pod, container.pod).metadata, f"keeps {', '.join(paths)}" if paths else "may keep data"
-    save = f"orchestr8 cp -n {pod.namespace} {pod.name}:{paths[0] if paths else 'PATH'} ./saved"
-    up = f"orchestr8 compose up --allow-data-loss {service} -n {pod.namespace}"
+    save = f"orchestr8 cp -n {pod.namespace} {quote(pod.name)}:{quote(paths[0] if paths else 'PATH')} ./saved"
+    up = f"orchestr8 compose up --allow-data-loss {quote(service)} -n {pod.namespace}"
     return (
         f"{service} {data} in a VOLUME of its image, which has no claim and is deleted with the pod",
         f"save the data (`{save}`), run `{up}`, and restore it",

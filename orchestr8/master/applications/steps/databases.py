@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from shlex import quote
 
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -48,7 +49,7 @@ class RestartClients(ReleaseStep):
                     session.print_change(key, "restarted, because the password is new")
                 except RequestRejected as error:
                     client = Ref(*key)
-                    command = f"orchestr8 rollout restart {client} -n {session.namespace}"
+                    command = f"orchestr8 rollout restart {quote(str(client))} -n {session.namespace}"
                     session.warn(f"{client} still has the old password: {error.message}. To restart it: {command}")
 
 
@@ -72,6 +73,7 @@ class WarnAboutBackups(ReleaseStep):
         claim = await session.get(PersistentVolumeClaim, database.claim)
         if claim is not None and claim.spec.storage_class_name == LOCAL_CLASS:
             session.warn(
-                "the volume has no snapshots, so backups pause the database, and it can return only to a backup. "
-                f"To fix that: orchestr8 volume move {database.claim} -n {session.namespace} --class disk --stop-pods"
+                "the volume has no snapshots, so backups pause the database, and it can return only to a backup. To "
+                f"fix that: orchestr8 volume move {quote(database.claim)} -n {session.namespace} --class disk "
+                "--stop-pods"
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -89,7 +90,7 @@ class ReportUntouched(UndoStep):
             return STILL_RUNNING
         return (
             "The previous release is unchanged, but has no ready pod: see "
-            f"`orchestr8 why deploy/{self.main} -n {session.namespace}`"
+            f"`orchestr8 why deploy/{quote(self.main)} -n {session.namespace}`"
         )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from shlex import quote
 
 from orchestr8.api.well_known import RESTART_POLICY
 from orchestr8.api.workloads.replicas import Deployment
@@ -113,10 +114,10 @@ class ReportRollout(ReleaseStep):
         session, workload, title = release.session, release.ready[key], self.titles[key]
         if isinstance(workload, Deployment):
             if not workload.spec.replicas:
-                start = f"orchestr8 scale deploy/{workload.metadata.name} -n {session.namespace} --replicas 1"
+                start = f"orchestr8 scale deploy/{quote(workload.metadata.name)} -n {session.namespace} --replicas 1"
                 return f"{title} has no replicas. To start it: {start}"
             may_finish = RESTART_POLICY in workload.spec.template.metadata.annotations
             if may_finish and key not in release.state.restarted and not pods_of(session.view, workload):
-                up = f"orchestr8 compose up --force-recreate {title} -n {session.namespace}"
+                up = f"orchestr8 compose up --force-recreate {quote(title)} -n {session.namespace}"
                 return f"{title} has finished; to run it again: {up}"
         return describe_rollout(workload)

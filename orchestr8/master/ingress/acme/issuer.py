@@ -15,6 +15,7 @@ import base64
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from shlex import quote
 
 import msgspec
 import structlog
@@ -96,7 +97,7 @@ async def run_issuer(
 def _dns01_advice(order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> str:
     for host in order.hosts:
         if (solver := covering_solver(settings.dns01, host)) and not solver.allows(order.namespace, host):
-            command = f"orchestr8 certificate dns set {solver.domain} --allow-namespace {order.namespace}"
+            command = f"orchestr8 certificate dns set {quote(solver.domain)} --allow-namespace {order.namespace}"
             return f". To validate through DNS instead, an administrator can run `{command}`"
     return ""
 

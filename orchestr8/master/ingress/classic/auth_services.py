@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -113,7 +114,7 @@ class AuthServices:
         if namespace != client_namespace and is_private and self._view.list(NetworkPolicy, namespace):
             return RuleBackend(
                 problem=f"namespace {namespace} has network policies, so it must share the Service first: "
-                f"orchestr8 annotate service {name} -n {namespace} {SHARED}=true"
+                f"orchestr8 annotate service {quote(name)} -n {namespace} {SHARED}=true"
             )
         return self._with_readiness(backends.service_backend(self._view, namespace, name, port), namespace, name, port)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cached_property
+from shlex import quote
 
 from orchestr8.master.policy.host_names.approvals import is_approved, namespace_uid
 from orchestr8.master.policy.host_names.claims import LISTENER_KINDS, SHARE_HOSTS, Claim, ClaimedPath
@@ -77,5 +78,5 @@ class Sharing:
         return (
             f"{claim.host or 'any host'}{first[:100]}{more} is not served, because {held} belongs to namespace "
             f"{self.owner}: choose another host, or ask that namespace to run `orchestr8 annotate --overwrite "
-            f"{obj.kind.lower()} {obj.metadata.name} -n {self.owner} {SHARE_HOSTS}={names}`"
+            f"{quote(obj.kind.lower())} {quote(obj.metadata.name)} -n {quote(self.owner)} {SHARE_HOSTS}={quote(names)}`"
         )

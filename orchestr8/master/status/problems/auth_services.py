@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 from collections.abc import Iterable, Iterator
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.network.ingress import Ingress
@@ -46,5 +47,6 @@ def failing_auth_services(view: View, failures: Iterable[AuthFailure], now: dt.d
                 cause=f"the auth service {cause}, so requests to node {latest.node} got a 503 response in the last "
                 "minute",
                 hurts=f"ingress {namespace}/{name}",
-                remedy=f"orchestr8 describe ingress {name} -n {namespace}  # check auth-url and the auth service's log",
+                remedy=f"orchestr8 describe ingress {quote(name)} -n {namespace}  # check auth-url and the auth "
+                "service's log",
             )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from shlex import quote
 
 from orchestr8.api.images.builds import (
     BUILD_BLOCKING,
@@ -52,6 +53,6 @@ def waiting_builds(view: View, now: dt.datetime) -> Iterator[Problem]:
                 reason=BUILD_BLOCKING,
                 cause=f"a build of another namespace waits while this build runs on {node}",
                 hurts=hurts,
-                remedy=f"orchestr8 delete pod {name} -n {namespace}  # only if this build hangs",
+                remedy=f"orchestr8 delete pod {quote(name)} -n {namespace}  # only if this build hangs",
                 since=min(delayed),
             )

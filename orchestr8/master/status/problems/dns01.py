@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from shlex import quote
 
 from orchestr8.api.cluster.dns01_settings import allowed_solver, covering_solver
 from orchestr8.api.core.configuration import Secret
@@ -40,7 +41,7 @@ def dns01_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
                 reason="DNSCredentialInvalid",
                 cause=f"certificates for {solver.domain} cannot be issued or renewed: {error.message}",
                 hurts=CLUSTER,
-                remedy=f"orchestr8 certificate dns set {solver.domain} --secret-file FILE",
+                remedy=f"orchestr8 certificate dns set {quote(solver.domain)} --secret-file FILE",
                 lasting=True,
             )
     for secret, message in state.failures.items():
@@ -62,7 +63,7 @@ def _denied_wildcards(view: View) -> list[Problem]:
                     reason="WildcardNotAllowed",
                     cause=f"namespace {order.namespace} may not obtain a certificate for {denied[0]}",
                     hurts=f"secret {order.name}",
-                    remedy=f"orchestr8 certificate dns set {solver.domain} --allow-namespace {order.namespace}",
+                    remedy=f"orchestr8 certificate dns set {quote(solver.domain)} --allow-namespace {order.namespace}",
                     lasting=True,
                 )
             )

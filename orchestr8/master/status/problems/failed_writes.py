@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 from collections.abc import Iterator
+from shlex import quote
 from typing import Any
 
 from orchestr8.api.core.events import Event
@@ -149,14 +150,16 @@ def _failure(view: View, obj: Object, reason: str, cause: str, since: dt.datetim
         hurts, arguments = top_owner(view, obj), object_arguments(obj)
     else:
         hurts = affected_object(kind, name, name) if isinstance(obj, Namespace) else f"{kind} {name}"
-        arguments = f"{kind}/{name}"
+        arguments = f"{quote(kind)}/{quote(name)}"
     remedy = remedy or _admission_remedy(cause) or f"orchestr8 describe {arguments}"
     return obj, Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, lasting=True)
 
 
 def _admission_remedy(why: str) -> str:
     if policy := _POLICY.search(why):
-        return f"orchestr8 describe {policy[1].lower()}/{policy[2]}  # comply with the policy, or change it"
+        return (
+            f"orchestr8 describe {quote(policy[1].lower())}/{quote(policy[2])}  # comply with the policy, or change it"
+        )
     if _WEBHOOK.search(why):
         return (
             "orchestr8 get validatingwebhookconfigurations,mutatingwebhookconfigurations"

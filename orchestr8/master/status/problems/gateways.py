@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from shlex import quote
 from typing import Any
 
 from orchestr8.master.ingress.gateway import CONTROLLER, objects
@@ -34,7 +35,7 @@ def _unserved(view: View) -> list[Problem]:
             reason="NotServed",
             cause="; ".join(dict.fromkeys(condition.get("message", "") for condition in faults)),
             hurts=f"{each.kind.lower()} {each.namespace}/{each.name}",
-            remedy=f"orchestr8 describe {each.kind.lower()} {each.name} -n {each.namespace}",
+            remedy=f"orchestr8 describe {quote(each.kind.lower())} {quote(each.name)} -n {each.namespace}",
             since=min(filter(None, map(_since, faults)), default=None),
         )
         for each in resources

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 from collections.abc import Iterator
+from shlex import quote
 
 import msgspec
 
@@ -92,7 +93,7 @@ def explain_failed_pull(view: View, pod: Pod, workload: str, problem: Problem) -
 def _replacement(name: str) -> str:
     if built := _BUILT_NAME.fullmatch(name):
         return (
-            f"orchestr8 deploy DIRECTORY --name {built['name']} -n {built['namespace']}  # builds it again; for a "
-            f"Compose project: orchestr8 compose up --build -n {built['namespace']}"
+            f"orchestr8 deploy DIRECTORY --name {quote(built['name'])} -n {built['namespace']}  # builds it again; "
+            f"for a Compose project: orchestr8 compose up --build -n {built['namespace']}"
         )
-    return f"orchestr8 image load FILE --name {name}"
+    return f"orchestr8 image load FILE --name {quote(name)}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from shlex import quote
 
 from orchestr8.api.cluster.maintenance_settings import next_opening
 from orchestr8.api.cluster.node import Node
@@ -38,8 +39,8 @@ def _failed_reboot(operation: Operation, *, is_unattended: bool) -> Problem:
         reason="RebootFailed",
         cause=f"{what} has stopped at a failure: {' '.join(operation.status.message.split())}",
         hurts=CLUSTER,
-        remedy=f"orchestr8 delete operation {operation.name} -n {operation.namespace}  # once the cause is fixed; an "
-        f"open window then tries again. For details: {follow}",
+        remedy=f"orchestr8 delete operation {quote(operation.name)} -n {operation.namespace}  # once the cause is "
+        f"fixed; an open window then tries again. For details: {follow}",
         severity=FAILURE if is_unattended else WARNING,  # no user sees the error, so every channel must alert
         since=operation.status.updated_at,
         lasting=True,
@@ -50,7 +51,7 @@ def _required_reboot(node: Node, window: str, drain: Operation | None) -> Iterat
     name, condition = node.metadata.name, find_condition(node, REBOOT_REQUIRED)
     if condition is None or condition.status != "True":
         return
-    remedy = f"orchestr8 drain {name} --reboot"
+    remedy = f"orchestr8 drain {quote(name)} --reboot"
     if drain is not None:
         remedy = f"{operation_command('follow', drain.name, drain.namespace)}  # its reboot is planned or in progress"
     elif not window:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from shlex import quote
 
 from orchestr8 import limits
 from orchestr8.doctor.host_checks import recommended_free_bytes, slow_disk
@@ -43,7 +44,9 @@ def master_problems(raft: RaftStatus, members: Members, progress: Replication, q
     if quorum and voters % 2 == 0:  # membership cannot change without a quorum
         # Demoting a working voter while another one is down would cost fault tolerance, or the quorum.
         spare = max(members.voters, key=lambda name: (_is_unreachable(name, raft, progress), name))
-        remedy = f"orchestr8 token create --role master  # to join one more; or: orchestr8 master revoke-vote {spare}"
+        remedy = (
+            f"orchestr8 token create --role master  # to join one more; or: orchestr8 master revoke-vote {quote(spare)}"
+        )
         yield _cluster_problem(
             "EvenVoters", f"{voters} voting masters tolerate no more failures than {voters - 1}", remedy
         )
@@ -162,7 +165,10 @@ def _unreachable_voter(name: str, members: Members) -> Problem:
 def _learner_problem(name: str, members: Members, raft: RaftStatus, progress: Replication) -> Problem | None:
     """Return why a learner is not being promoted, or None if it is meant to stay a learner or is nearly caught up."""
     if members.members[name].id == INVITED:
-        remedy = f"orchestr8 token create --role master  # to join its host; to cancel: orchestr8 master remove {name}"
+        remedy = (
+            "orchestr8 token create --role master  # to join its host; to cancel: "
+            f"orchestr8 master remove {quote(name)}"
+        )
         return _master_problem(name, "MasterNotJoined", f"master {name} was added but has not joined yet", remedy)
     if _is_unreachable(name, raft, progress):
         remedy = f"make sure that {name} is powered on, and {_CHECK_SERVICE}"

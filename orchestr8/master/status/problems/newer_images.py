@@ -67,6 +67,6 @@ def _problem(hurts: str, container: str, image: str, newest: NewestImage) -> Pro
     subject = problem.subject
     if subject.kind not in _SET_IMAGE_KINDS:
         return problem
-    target = shlex.quote(f"{subject.kind}/{subject.name}")
-    command = f"orchestr8 set image {target} -n {subject.namespace} {container}={pinned}"
+    target = f"{shlex.quote(subject.kind)}/{shlex.quote(subject.name)}"
+    command = f"orchestr8 set image {target} -n {subject.namespace} {shlex.quote(container)}={shlex.quote(pinned)}"
     return msgspec.structs.replace(problem, remedy=command)

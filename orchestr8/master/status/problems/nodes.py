@@ -6,6 +6,7 @@ import datetime as dt
 import math
 from collections import Counter
 from collections.abc import Iterator
+from shlex import quote
 
 import msgspec
 
@@ -74,8 +75,9 @@ def _not_ready(node: Node) -> Problem:
             reason="NodeNotReady",
             cause=f"node {name} is not ready: it has not connected since the cluster was restored",
             hurts=f"node {name}",
-            remedy=f"orchestr8 token create --name {name}  # if its disk was lost, run the printed command there; if "
-            f"it has its data, start its worker; if it will not return: orchestr8 node remove {name} --force",
+            remedy=f"orchestr8 token create --name {quote(name)}  # if its disk was lost, run the printed command "
+            "there; if it has its data, start its worker; if it will not return: "
+            f"orchestr8 node remove {quote(name)} --force",
             severity=FAILURE,
             since=since,
         )
@@ -125,7 +127,7 @@ def _under_pressure(node: Node) -> Iterator[Problem]:
                 reason=each.type,
                 cause=f"node {name} is under pressure ({each.type}) and accepts no new pods",
                 hurts=f"node {name}",
-                remedy=f"orchestr8 describe node {name}",
+                remedy=f"orchestr8 describe node {quote(name)}",
                 since=each.last_transition_time,
             )
 
@@ -162,7 +164,7 @@ def _condition_problems(node: Node, condition: NodeCondition, severity: Severity
             reason=(condition.reason or condition.type) if number == 0 else "HostHindersPods",
             cause=cause,
             hurts=f"node {name}",
-            remedy=remedy or f"orchestr8 describe node {name}",
+            remedy=remedy or f"orchestr8 describe node {quote(name)}",
             severity=WARNING if cause.endswith(_LOW_LIMIT_CAUSE) else severity,
             hosts=(name,) if remedy and condition.type == HOST_FITS_PODS else (),
             since=condition.last_transition_time,

@@ -43,8 +43,10 @@ def startup_remedy(pod: Pod, workload: str, container: str, reason: str, message
     if any(words in message for words in ("CSI driver", "DRA driver", "device plugin", "NFS server")):
         return driver_remedy(pod.spec.node_name or "", message)
     if missing := _MISSING_OBJECT.search(message):
-        kind = "secret generic" if missing[1] == "secret" else "configmap"
-        return f"orchestr8 create {kind} {missing[2]} -n {pod.metadata.namespace} --from-literal=KEY=VALUE"
+        words = "secret generic" if missing[1] == "secret" else "configmap"
+        return (
+            f"orchestr8 create {words} {shlex.quote(missing[2])} -n {pod.metadata.namespace} --from-literal=KEY=VALUE"
+        )
     return f"orchestr8 describe pod {pod_arguments(pod)}"
 
 
@@ -53,7 +55,10 @@ def driver_remedy(node: str, message: str = "") -> str:
         return "fix or regenerate the file, or upgrade Podman"
     if "NFS server" in message:
         return f"make sure that the server is running, and that it exports the path to node {node}"
-    return f"orchestr8 get pods -A --field-selector spec.nodeName={node}  # then read the logs of the driver's pod"
+    return (
+        f"orchestr8 get pods -A --field-selector spec.nodeName={shlex.quote(node)}  # then read the logs of the "
+        "driver's pod"
+    )
 
 
 def memory_remedy(pod: Pod, workload: str, container: str) -> str:
@@ -81,8 +86,8 @@ def manifest_remedy(workload: str, change: str) -> str:
 def pod_arguments(pod: Pod, container: str = "") -> str:
     """Return the arguments that select the pod. The reader's default namespace may be any, so it is always named."""
     several = len(pod.spec.containers) + len(pod.spec.init_containers) > 1
-    option = f" -c {container}" if container and several else ""
-    return f"{pod.metadata.name}{option} -n {pod.metadata.namespace}"
+    option = f" -c {shlex.quote(container)}" if container and several else ""
+    return f"{shlex.quote(pod.metadata.name)}{option} -n {pod.metadata.namespace}"
 
 
 def _image_remedy(pod: Pod, workload: str, container: str, alternative: str) -> str:
@@ -97,5 +102,5 @@ def _image_remedy(pod: Pod, workload: str, container: str, alternative: str) -> 
 
 def _set_command(pod: Pod, workload: str, field: str, arguments: str) -> str:
     subject = subject_of(workload)
-    target = shlex.quote(f"{subject.kind}/{subject.name}")  # the name in an owner reference is not validated
-    return f"orchestr8 set {field} {target} -n {subject.namespace} {arguments}"
+    target = f"{shlex.quote(subject.kind)}/{shlex.quote(subject.name)}"
+    return f"orchestr8 set {shlex.quote(field)} {target} -n {subject.namespace} {arguments}"

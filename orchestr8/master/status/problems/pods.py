@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 from collections.abc import Iterator, Sequence
+from shlex import quote
 
 import msgspec
 
@@ -61,7 +62,7 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: st
         return _scheduling_problem(pod)
     ready = find_condition(pod, "Ready")
     if ready is not None and ready.reason == NODE_NOT_READY:
-        remedy = f"orchestr8 describe node {pod.spec.node_name}"
+        remedy = f"orchestr8 describe node {quote(pod.spec.node_name)}"
         cause = f"its node {pod.spec.node_name} is not responding"
         return msgspec.structs.replace(_new_problem(pod, NODE_NOT_READY, cause, remedy), severity=FAILURE)
     problem = next(filter(None, (_container_problem(pod, workload, each, now) for each in _containers(pod))), None)
@@ -142,8 +143,8 @@ def _exit_problem(
     # Until the next run starts, the crashed run is still the current one. The first run has no previous one at all.
     is_running = status.state is not None and status.state.running is not None
     log = CrashLog(pod.metadata.name, container, previous=is_running)
-    previous = " --previous" if reason == _CRASH_LOOP and status.restart_count else ""
-    logs = f"orchestr8 logs {pod_arguments(pod, container)}{previous}"
+    option = " --previous" if reason == _CRASH_LOOP and status.restart_count else ""
+    logs = f"orchestr8 logs {pod_arguments(pod, container)}{option}"
     if terminated.reason == "StartError":
         message = terminated.message or "the runtime gave no reason"
         remedy = manifest_remedy(workload, "fix the command or image")

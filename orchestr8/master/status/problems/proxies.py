@@ -10,6 +10,7 @@ import datetime as dt
 import re
 from collections import Counter
 from collections.abc import Iterator
+from shlex import quote
 
 import msgspec
 
@@ -59,7 +60,7 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
     if verdict is None or not verdict.refusal:
         return None
     node = proxy.spec.node_name or ""
-    pod = f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
+    pod = f"{quote(proxy.metadata.name)} -n {proxy.metadata.namespace}"
     is_taken = "address already in use" in verdict.refusal.lower()
     remedy = f"orchestr8 logs {pod}  # fix or remove the route named in the log"
     if is_taken:
@@ -80,7 +81,7 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
 def denied_signals(proxy: Pod, verdict: Verdict | None) -> Problem | None:
     if verdict is None or not verdict.signals_denied:
         return None
-    pod = f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
+    pod = f"{quote(proxy.metadata.name)} -n {proxy.metadata.namespace}"
     return Problem(
         reason="ProxyCannotSignal",
         cause="the proxy is not allowed to signal old HAProxy processes, so each route change closes "
@@ -139,7 +140,7 @@ def _unserved(view: View) -> list[Problem]:
             reason="NotServed",
             cause="; ".join(texts),
             hurts=f"ingress {name}",
-            remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
+            remedy=f"orchestr8 describe ingress {quote(name.partition('/')[2])} -n {quote(name.partition('/')[0])}",
         )
         for name, texts in sorted(controller.problems(view).items() if _is_enabled(view) else ())
     ]
@@ -189,7 +190,8 @@ def expiring_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
         if not_after - now < min(_EXPIRY_WARNING, (not_after - not_before) * _EXPIRY_WARNING_SHARE):
             namespace, _, name = secret_name.partition("/")
             recreate = (
-                f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
+                f"orchestr8 create secret tls {quote(name)} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o "
+                "yaml"
             )
             problem = Problem(
                 reason="IngressCertificateEnds",

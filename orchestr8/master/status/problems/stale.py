@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from shlex import quote
 
 from orchestr8.api.cluster.node import AWAITS_HOST, Node
 from orchestr8.api.cluster.upgrade_gate import node_versions
@@ -57,6 +58,6 @@ def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
                 reason="ImageUnused",
                 cause=f"the image is unused, but takes up {size} on every node (loaded on {loaded_at:%Y-%m-%d})",
                 hurts=f"image {spec.names[0]}",
-                remedy=f"orchestr8 image remove {' '.join(spec.names)}",
+                remedy=f"orchestr8 image remove {' '.join(map(quote, spec.names))}",
                 lasting=True,
             )

@@ -60,9 +60,9 @@ def _rollout_remedy(view: View, deployment: Deployment) -> str:
     working = [_revision_of(each) for each in earlier if each.status.available_replicas]
     if not working:
         choose = f"  # or choose an earlier revision: orchestr8 rollback {arguments}" if earlier else ""
-        return f"orchestr8 why {arguments}{choose}"
+        return f"orchestr8 why {arguments}" + choose
     resume = f"orchestr8 rollout resume {arguments} && " if deployment.spec.paused else ""
-    return f"{resume}orchestr8 rollout undo {arguments} --to-revision {max(working)}  # or fix the new pods"
+    return f"{resume}orchestr8 rollout undo {arguments} --to-revision {max(working):d}  # or fix the new pods"
 
 
 def _replica_sets_by_owner(view: View) -> Mapping[str, list[ReplicaSet]]:
@@ -175,7 +175,7 @@ def _subject(obj: Object) -> str:
 
 def object_arguments(obj: Object) -> str:
     """Return the command-line arguments that select the object."""
-    return f"{obj.kind.lower()}/{obj.metadata.name} -n {obj.metadata.namespace}"
+    return f"{shlex.quote(obj.kind.lower())}/{shlex.quote(obj.metadata.name)} -n {obj.metadata.namespace}"
 
 
 def newest_event(view: View, obj: Object) -> Event | None:

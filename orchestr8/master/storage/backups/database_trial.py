@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
+from shlex import quote
 from typing import TypeVar
 
 import msgspec
@@ -72,7 +73,7 @@ async def try_server(
     except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
         raise BadRequest(
             f"{database.engine.title} cannot read the restored data: {error.message}. For its log: orchestr8 logs "
-            f"{trial.name} -n {namespace} --deleted"
+            f"{quote(trial.name)} -n {namespace} --deleted"
         ) from error
     except Orchestr8Error as error:
         if is_transient(error):

@@ -6,6 +6,7 @@ The command's output is discarded, because it may contain data or passwords and 
 from __future__ import annotations
 
 from contextlib import suppress
+from shlex import quote
 
 import trio
 
@@ -73,7 +74,8 @@ async def run_command(
     if code != 0:
         raise BadRequest(
             f"{subject} exited with code {code}: to see its output, run the command from the claim's annotation "
-            f"{COMMAND} with `orchestr8 exec {pod.metadata.name} -n {pod.metadata.namespace} -c {container} -- ...`"
+            f"{COMMAND} with `orchestr8 exec {quote(pod.metadata.name)} -n {pod.metadata.namespace} -c "
+            f"{quote(container)} -- ...`"
         )
 
 

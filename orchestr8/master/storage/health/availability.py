@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
 
 import msgspec
 
@@ -144,7 +145,7 @@ def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: s
         RESTORE_PENDING: "only needed if the automatic restore does not start",
     }
     remark = remarks[reason] if node else "no ready node can take the volume: add one, or free up space"
-    return f"orchestr8 volume restore {claimed.arguments} --from latest --to {node or 'NODE'}  # {remark}"
+    return f"orchestr8 volume restore {claimed.arguments} --from latest --to {quote(node or 'NODE')}  # {remark}"
 
 
 def restore_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -61,7 +62,7 @@ class ClaimedVolume(msgspec.Struct, frozen=True):
 
     @property
     def arguments(self) -> str:
-        return f"{self.claim} -n {self.namespace}"
+        return f"{quote(self.claim)} -n {self.namespace}"
 
 
 def claimed_volumes(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
@@ -126,7 +127,7 @@ def _consistency_remedy(claimed: ClaimedVolume, *, has_database: bool, had_comma
         return f"orchestr8 volume move {claimed.arguments} --class disk --stop-pods  # its backups use snapshots"
     example = 'sqlite3 FILE ".backup FILE.bak"' if has_database else "COMMAND"
     return (
-        f"orchestr8 annotate pvc {claimed.arguments} --overwrite {COMMAND}='{example}'"
+        f"orchestr8 annotate pvc {claimed.arguments} --overwrite {COMMAND}={quote(example)}"
         "  # a command that writes a consistent copy to the volume"
     )
 

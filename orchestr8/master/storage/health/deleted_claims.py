@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator, Mapping, Sequence
+from shlex import quote
 from typing import Literal
 
 import msgspec
@@ -54,8 +55,8 @@ def termination_problem(view: View, claim: PersistentVolumeClaim) -> Problem | N
         reason=CLAIM_TERMINATING,
         cause="it was deleted while in use: it disappears when its pods stop, and no new pod can start with its data",
         hurts=affected_object(claim.kind, meta.namespace, meta.name),
-        remedy=f"orchestr8 revert pvc/{meta.name} -n {meta.namespace}  # keeps the claim, and restarts nothing; to "
-        "finish the deletion, delete the workload",
+        remedy=f"orchestr8 revert pvc/{quote(meta.name)} -n {meta.namespace}  # keeps the claim, and restarts "
+        "nothing; to finish the deletion, delete the workload",
         since=meta.deletion_timestamp,
         lasting=True,
     )
@@ -71,8 +72,8 @@ def deletion_problem(namespace: str, name: str, found: Sequence[EarlierData]) ->
     if not found:
         return None
     best = found[0]
-    restore = f"orchestr8 volume restore {name} -n {namespace} --from {best.source}"
-    remedy = f"orchestr8 revert pvc/{name} -n {namespace}  # brings the claim back with its data"
+    restore = f"orchestr8 volume restore {quote(name)} -n {namespace} --from {quote(best.source)}"
+    remedy = f"orchestr8 revert pvc/{quote(name)} -n {namespace}  # brings the claim back with its data"
     if not best.volume:
         remedy = f"{restore}  # first create the claim again"
     elif best.source:

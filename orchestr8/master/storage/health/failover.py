@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Collection, Iterable, Iterator
+from shlex import quote
 from typing import Any, NamedTuple
 
 from orchestr8.api.cluster.node import Node
@@ -126,8 +127,10 @@ def quorum_warning(view: View, claimed: ClaimedVolume, nodes: Collection[str], m
         return None
     if len(voters) < _VOTERS_NEEDED:
         learner = next((each["name"] for each in masters if each not in voters), "")
-        command = f"grant-vote {learner}" if learner else "add NAME ADDRESS"
-        remedy = f"orchestr8 master {command}  # failover needs three voting masters, and the cluster has {len(voters)}"
+        arguments = f"grant-vote {quote(learner)}" if learner else "add NAME ADDRESS"
+        remedy = (
+            f"orchestr8 master {arguments}  # failover needs three voting masters, and the cluster has {len(voters)}"
+        )
     else:
         remedy = f"bring master {' and '.join(absent)} back" if absent else "run each master on a host of its own"
     return Problem(reason=NEEDS_MASTERS, cause=cause, hurts=claimed.subject, remedy=remedy)
@@ -199,15 +202,17 @@ def _replacement_obstacle(view: View, pod: Pod) -> FailoverObstacle | None:
             continue
         if is_locally_provisioned(volume):
             reason = f"it also mounts claim {use.claim}, whose only copy is on {node}"
-            return FailoverObstacle(reason, f"orchestr8 volume protect {use.claim} -n {namespace}")
+            return FailoverObstacle(reason, f"orchestr8 volume protect {quote(use.claim)} -n {namespace}")
         if must_be_fenced or use.claim in exclusive:
             reason = (
                 f"it also mounts claim {use.claim}, which is not replicated, so it is replaced only after "
-                f"`orchestr8 node fence {node}`"
+                f"`orchestr8 node fence {quote(str(node))}`"
             )
             return FailoverObstacle(reason, f"move the data of {use.claim} to a replicated claim, or to another pod")
     if must_be_fenced:
-        return FailoverObstacle("it must not run twice", f"orchestr8 node fence {node}  # once the host is off")
+        return FailoverObstacle(
+            "it must not run twice", f"orchestr8 node fence {quote(str(node))}  # once the host is off"
+        )
     return None
 
 
@@ -227,5 +232,5 @@ def scheduling_obstacle(lost: str, secondary: str, message: str) -> FailoverObst
     for words, fault, fix in _MISFITS:
         if words in message:
             return FailoverObstacle(f"{subject} {fault}", fix.format(node=secondary))
-    fix = f"orchestr8 whatif lose {lost}  # shows what would let the pod fit"
+    fix = f"orchestr8 whatif lose {quote(lost)}  # shows what would let the pod fit"
     return FailoverObstacle(f"{subject} could not run it ({message.rstrip('.')})", fix)

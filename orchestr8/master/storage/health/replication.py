@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Iterable, Iterator
+from shlex import quote
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import find_condition
@@ -92,7 +93,8 @@ def _while_unusable(
     if seconds == math.inf:
         return (
             f"its volume is unusable, and will not move to node {secondary} while a pod stays on {primary}",
-            f"bring node {primary} back, or make sure that its host is off and run: orchestr8 node fence {primary}",
+            f"bring node {primary} back, or make sure that its host is off and run: "
+            f"orchestr8 node fence {quote(primary)}",
         )
     when = f"within {math.ceil(seconds)} s" if seconds >= 1 else "within a minute"
     return (
@@ -124,7 +126,9 @@ def waiting_problem(
     if secondary and is_usable and not _absent_nodes(view, [secondary]):
         last_resorts.append(f"orchestr8 volume recover {claimed.arguments} --accept-loss")
     if health.last is not None:
-        last_resorts.append(f"orchestr8 volume restore {claimed.arguments} --from latest --to {restore_to or 'NODE'}")
+        last_resorts.append(
+            f"orchestr8 volume restore {claimed.arguments} --from latest --to {quote(restore_to or 'NODE')}"
+        )
     remedy = "orchestr8 doctor --all"
     if absent:
         remedy = f"bring node {' or '.join(absent)} back with its disk, which loses no writes"
@@ -132,7 +136,7 @@ def waiting_problem(
         cause += f"; the newest data may still be intact on node {failed}"
         remedy = (
             f"check or reconnect the disk of node {failed}, then continue with the data that it holds: "
-            f"orchestr8 volume recover {claimed.arguments} --from {failed}"
+            f"orchestr8 volume recover {claimed.arguments} --from {quote(failed)}"
         )
     elif (own := read_reports(claimed.volume).get(volume.record.primary)) is not None and own.is_rewound:
         remedy = (

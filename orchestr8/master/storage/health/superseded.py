@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from shlex import quote
 
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.host_directory import host_directory_of
@@ -32,7 +33,8 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
                 cause=f"node {node} has returned after a backup replaced its data. Unless it lost its disk, the writes "
                 f"between that backup and the outage are in {directory.path}, but they are missing from the claim",
                 hurts=claimed.subject,
-                remedy=f"orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-  # once you have copied what you need",
+                remedy=f"orchestr8 annotate pv/{quote(meta.name)} {storage.OLD_COPIES}-  # once you have copied what "
+                "you need",
                 lasting=True,
             )
         own = (each for each in trash if (each.node, each.entry.origin.uid) == (node, meta.uid))
@@ -46,8 +48,8 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
             cause=f"node {node} has returned with newer data than the backup that replaced it. The writes between that "
             f"backup and the outage are missing from the claim, and are in the node's trash as {entry.id}{expiry}",
             hurts=claimed.subject,
-            remedy=f"orchestr8 volume restore {claimed.arguments} --from {entry.id}  # moves the writes since the "
-            "restore to the trash instead; to compare both, create a claim and restore it there; to keep the present "
-            f"data, run: orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-",
+            remedy=f"orchestr8 volume restore {claimed.arguments} --from {quote(entry.id)}  # moves the writes since "
+            "the restore to the trash instead; to compare both, create a claim and restore it there; to keep the "
+            f"present data, run: orchestr8 annotate pv/{quote(meta.name)} {storage.OLD_COPIES}-",
             lasting=True,
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from shlex import quote
 
 from orchestr8.api.storage.backup_policy import ENABLED
 from orchestr8.api.storage.unprotected_data import UNSUPPORTED, UnprotectedData
@@ -14,7 +15,10 @@ from orchestr8.store.view import View
 
 
 def exclusion_command(data: UnprotectedData) -> str:
-    return f"orchestr8 annotate {data.workload or f'pvc/{data.claim}'} -n {data.namespace} --overwrite {ENABLED}=false"
+    return (
+        f"orchestr8 annotate {quote(data.workload or f'pvc/{data.claim}')} -n {data.namespace} --overwrite "
+        f"{ENABLED}=false"
+    )
 
 
 def unprotected_problems(view: View, now: dt.datetime) -> Iterator[Problem]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.cluster.node import Node
@@ -62,7 +63,8 @@ class SizeLimits:
                 return GrowthObstacle(
                     f"node {name} has too little free disk space",
                     f"orchestr8 volume list --deleted  # free space on {name}, for example with `orchestr8 volume "
-                    f"purge`, or run `orchestr8 volume move {meta.name} -n {meta.namespace} --to NODE --stop-pods`",
+                    f"purge`, or run `orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE "
+                    "--stop-pods`",
                 )
         return None
 
@@ -88,14 +90,15 @@ class SizeLimits:
         if limit is not None and not (quantity.is_valid(limit) and size_bytes <= quantity.memory_bytes(limit)):
             return GrowthObstacle(
                 f"its annotation {AUTO_GROW_LIMIT} is {limit}",
-                f"orchestr8 annotate pvc/{meta.name} -n {meta.namespace} {AUTO_GROW_LIMIT}-  # or set a higher limit",
+                f"orchestr8 annotate pvc/{quote(meta.name)} -n {meta.namespace} {AUTO_GROW_LIMIT}-  # or set a higher "
+                "limit",
             )
         name = class_of(claim) or ""
         storage_class = self.view.get(StorageClass, "", name)
         if storage_class is None or not storage_class.allow_volume_expansion:
             return GrowthObstacle(
                 f'storageclass "{name}" does not allow expansion',
-                f"orchestr8 edit storageclass/{name}  # set allowVolumeExpansion: true",
+                f"orchestr8 edit storageclass/{quote(name)}  # set allowVolumeExpansion: true",
             )
         resources = VolumeResourceRequirements(requests={"storage": quantity.format_bytes(size_bytes)})
         if problem := limit_ranges.problem(change(claim, spec=change(claim.spec, resources=resources)), self.view):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from shlex import quote
 from typing import Any
 
 from orchestr8.api.cluster.node import Node
@@ -103,7 +104,7 @@ def _create_content(view: View, snapshot: CustomObject, now: datetime) -> Plan:
     if layout_of(volume).fs_type != BTRFS:
         message = (
             f'persistentvolumeclaim "{claim_name}" does not support snapshots, because it is not a btrfs volume of the '
-            f"class disk: run `orchestr8 volume move {claim_name} --class disk -n {meta.namespace} --stop-pods`"
+            f"class disk: run `orchestr8 volume move {quote(claim_name)} --class disk -n {meta.namespace} --stop-pods`"
         )
         return _fail(snapshot, message, now)
     snapshot_class = _find_class(view, snapshot)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from shlex import quote
 
 import trio
 
@@ -126,9 +127,10 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     if not backups:
         await propose_steps(deps, mark_lost)
         raise NotFound(
-            "the target has no backup of this volume, so only its node has the data. To start empty, delete the claim "
-            f"and deploy or apply it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of "
-            f"an earlier volume, restore that with `orchestr8 volume restore {name} -n {namespace} --from BACKUP`"
+            "the target has no backup of this volume, so only its node has the data. To start empty, delete the "
+            f"claim and deploy or apply it again. If `orchestr8 volume list-backups {quote(name)} -n {namespace}` "
+            "shows a backup of an earlier volume, restore that with "
+            f"`orchestr8 volume restore {quote(name)} -n {namespace} --from BACKUP`"
         )
     point = (await read_archive(deps, namespace, name, backups)).newest_point(backups[-1])
     backup = point.backup

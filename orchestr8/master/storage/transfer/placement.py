@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from shlex import quote
 from typing import TypeVar
 
 import msgspec
@@ -140,7 +141,7 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     if not bound.node.is_ready:
         raise BadRequest(
             f'node {source}, which has the data of "{claim.name}", is not ready: wait for it, or use a backup with '
-            f"`orchestr8 volume restore {claim.name} -n {claim.namespace} --from latest`"
+            f"`orchestr8 volume restore {quote(claim.name)} -n {claim.namespace} --from latest`"
         )
     check_has_newest_data(view, bound)
     to = msgspec.structs.replace(destination(view, bound.volume, node_name, class_name), old_copy="")
@@ -157,7 +158,7 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     if record is not None and to.node.metadata.name in record.current and to.storage_class is None:
         raise BadRequest(
             f'node {to.node.metadata.name} already has a complete copy of "{claim.name}", so its pods may run there: '
-            f"to move them, run `orchestr8 drain {source}`"
+            f"to move them, run `orchestr8 drain {quote(source)}`"
         )
     return to
 

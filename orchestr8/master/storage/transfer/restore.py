@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from shlex import quote
 
 import msgspec
 import trio
@@ -184,7 +185,7 @@ class ClaimRestore:
         has_command = claim is not None and COMMAND in claim.metadata.annotations
         subject = f"the claim {params.source_claim}" if params.source_claim else "the claim"
         backup = sources.choose_backup(backups, params.source, volume, has_command=has_command, subject=subject)
-        option = f"--from {params.source_claim}:" if params.source_claim else "--from "
+        option = f"--from {quote(params.source_claim)}:" if params.source_claim else "--from "
         note = sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
         # After the loss of a host the user wants every write. On a living one, the WAL would repeat the mistake.
         if backup == backups[-1] and volume is not None and storage.node_of(volume) and not wal_node(view, volume):
@@ -364,8 +365,9 @@ class ClaimRestore:
         elif kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
             needed = storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS
             raise BadRequest(
-                f"the entry is from a volume of class `{needed}`: restore it to a claim of that class, or first "
-                f"run `orchestr8 volume move {self._claim} -n {self._namespace} --class {needed} --stop-pods`"
+                f"the entry is from a volume of class `{needed}`: restore it to a claim of that class, or first run "
+                f"`orchestr8 volume move {quote(self._claim)} -n {self._namespace} --class {quote(needed)} "
+                "--stop-pods`"
             )
         to = placement.destination(view, volume, item.node, class_name)
         if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Sequence
+from shlex import quote
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -35,7 +36,7 @@ def check_same_version(claim: PersistentVolumeClaim | None, origin: str) -> None
         raise BadRequest(
             f"the data is from PostgreSQL {other}, which version {own} cannot read, so nothing was restored. "
             "`orchestr8 database restore` returns a database to its earlier version. For its backups: "
-            f"orchestr8 database list-backups {meta.labels[DATABASE_LABEL]} -n {meta.namespace}"
+            f"orchestr8 database list-backups {quote(meta.labels[DATABASE_LABEL])} -n {meta.namespace}"
         )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
+from shlex import quote
 from typing import Literal
 
 import msgspec
@@ -152,7 +153,7 @@ class ImageManager:
         if reference.exact in foreign.names or (image is not None and foreign.hides(image, reference)):
             raise ImagePullFailed(
                 f"image {reference.exact} is private to another namespace: build it in this one, or ask an "
-                f"administrator to run `orchestr8 image share {reference.exact}`"
+                f"administrator to run `orchestr8 image share {quote(reference.exact)}`"
             )
         if image is None or not foreign.layers or self._is_loaded(reference):
             return

@@ -41,7 +41,7 @@ def describe_disk(node: str, mount_point: str, level: SignalLevel, holders: Mapp
     sizes = {**holders, _OTHER: level.total - level.available - sum(holders.values())}
     largest = sorted((name for name in sizes if sizes[name] >= level.total // 100), key=lambda name: -sizes[name])
     remedies = {
-        TRASH: f"orchestr8 volume purge --all --node {node}  # permanently deletes the data in the trash",
+        TRASH: f"orchestr8 volume purge --all --node {shlex.quote(node)}  # permanently deletes the data in the trash",
         IMAGES: "orchestr8 image list  # then free an image's space with `orchestr8 image remove NAME`",
         VOLUMES: "orchestr8 volume list  # then move or delete a volume, or enlarge the disk",
         _OTHER: f"du -x -d3 -h {shlex.quote(mount_point)} | sort -h | tail  # then delete unneeded files",

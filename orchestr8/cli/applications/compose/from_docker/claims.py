@@ -6,6 +6,7 @@ import contextlib
 import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from shlex import quote
 
 from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.machinery import quantity
@@ -44,7 +45,7 @@ def find_existing(objects: ProjectObjects, names: Iterable[str]) -> dict[str, Ob
             raise Failure(
                 f"the claim {name} already exists in namespace {namespace}, and its data would be replaced",
                 "if that claim has the current data, omit --from-docker. Only if Docker has it, use another namespace "
-                f"(-n), or move the claim to the trash: orchestr8 delete pvc {name} -n {namespace}",
+                f"(-n), or move the claim to the trash: orchestr8 delete pvc {quote(name)} -n {namespace}",
                 _CONFLICT,
             )
         for pod in (each for each in pods if name in claims_in({"spec": {"template": each}})):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from shlex import quote
 
 from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.applications.plan import WORKLOAD_KINDS
@@ -138,7 +139,9 @@ class MoveCommand:
         text = f"{self._name} was already moved to namespace {journal.namespace}"
         up = f"orchestr8 compose up -n {journal.namespace}"
         if running := self._running_in_docker(docker):
-            trash = f"`orchestr8 delete pvc {' '.join(idle_claims)} -n {journal.namespace}` and move it again"
+            trash = (
+                f"`orchestr8 delete pvc {' '.join(map(quote, idle_claims))} -n {journal.namespace}` and move it again"
+            )
             raise Failure(
                 f"{text}, but Docker also runs {running}, on its own copy of the data",
                 "if the claims have the current data, run `docker compose stop` and omit --from-docker. Only if "
@@ -226,13 +229,16 @@ class MoveCommand:
             raise Failure(
                 f"{'. '.join(problems)}. Nothing was changed, and the current data is in the claims "
                 f"{', '.join(journal.claims)}",
-                f"keep the project here, or copy the data back before Docker starts: save each claim with `orchestr8 "
-                f"volume backup {journal.claims[0]} -n {journal.namespace} -o {journal.claims[0]}.tar`, and unpack it "
-                f"into its volume after `docker compose create` ({_COPY_BACK})",
+                "keep the project here, or copy the data back before Docker starts: save each claim with `orchestr8 "
+                f"volume backup {quote(journal.claims[0])} -n {journal.namespace} -o {quote(journal.claims[0])}.tar`, "
+                f"and unpack it into its volume after `docker compose create` ({_COPY_BACK})",
                 NOT_FOUND,
             )
         if problems:
-            hint = f"run `orchestr8 compose down -p {self._name} -n {journal.namespace}`, then `docker compose up -d`"
+            hint = (
+                f"run `orchestr8 compose down -p {quote(self._name)} -n {journal.namespace}`, then `docker compose up "
+                "-d`"
+            )
             raise Failure(problems[0], hint, NOT_FOUND)
         needs_ports = any(each.is_proxy and each.was_running for each in journal.containers)
         if needs_ports and (others := entrances.other_ingresses(self._cluster, journal)):

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from shlex import quote
 
 from orchestr8.api.well_known import USED
 from orchestr8.cli.applications.compose.from_docker import claims, entrances
@@ -86,7 +87,7 @@ def describe_changes(journal: SwitchJournal) -> list[str]:
         who = "clients could reach them" if was_open else "their published ports and routes stayed closed"
         texts.append(
             f"the services have run here, and {who}. Docker's volumes lack whatever they wrote, which stays in the "
-            f"claims {', '.join(journal.claims)}. To save it: orchestr8 volume backup {journal.claims[0]} "
+            f"claims {', '.join(journal.claims)}. To save it: orchestr8 volume backup {quote(journal.claims[0])} "
             f"-n {journal.namespace} -o saved.tar"
         )
     if journal.has_started and journal.host_paths:

@@ -7,6 +7,7 @@ import errno
 import socket
 from collections.abc import Iterator
 from pathlib import Path
+from shlex import quote
 
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.api.machinery import quantity
@@ -50,7 +51,8 @@ class TakeoverSurvey:
             raise Failure(
                 f"{project.name} already has services in namespace {cluster.namespace}: "
                 f"{', '.join(sorted(map(service_of, found)))}",
-                f"run `orchestr8 compose down -p {project.name} -n {cluster.namespace}`, or choose another namespace",
+                f"run `orchestr8 compose down -p {quote(project.name)} -n {cluster.namespace}`, or choose another "
+                "namespace",
                 _CONFLICT,
             )
         ingress = entrances.ingress_settings(cluster)
