@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
@@ -92,8 +93,9 @@ class ProjectUpdate:
         if self._orphans and not self._removes_orphans:
             names, metadata = sorted(set(map(service_of, self._orphans))), self._orphans[0]["metadata"]
             project = metadata["labels"].get(PROJECT_LABEL)  # `down` leaves the routes, which lack this label
-            down = f"down -p {project} -n {metadata['namespace']} {' '.join(names)}"
-            arguments = down if project else "up --remove-orphans"
+            arguments = "up --remove-orphans"
+            if project:
+                arguments = f"down -p {shlex.quote(project)} -n {metadata['namespace']} {shlex.join(names)}"
             command = f"orchestr8 compose {arguments}"
             yield f"{', '.join(names)}: no longer in the files but still running. To remove: {command}"
         mounted = {name for objects in self._converted.services.values() for name in claims_in(objects[-1])}

@@ -7,7 +7,7 @@ import copy
 from collections.abc import Iterator
 
 from orchestr8.api.apply import server_side
-from orchestr8.api.apply.last_applied import KUBECTL, with_last_applied
+from orchestr8.api.apply.last_applied import KUBECTL, with_last_applied, with_updated_annotation
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.validation.metadata import ANNOTATION_BYTES
 from orchestr8.applications.objects import Document, annotations_of
@@ -42,7 +42,8 @@ async def apply_object(api: RequesterApi, document: Document, live: Document | N
     elif distinct == annotated:
         return result
     result = server_side.with_repeated_keys(layout, result, annotated) if live is not None else annotated
-    result = _with_sources_of(annotated, result)
+    # The trial has recorded the live sources as applied, and their values may be secret by now.
+    result = with_updated_annotation(_with_sources_of(annotated, result), document)
     return await (api.validate(result) if dry_run else api.write(result))
 
 

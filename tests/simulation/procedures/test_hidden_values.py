@@ -118,6 +118,7 @@ async def test_a_value_moves_between_the_template_and_the_secret(tmp_path, autoj
         assert await run("rollback app/shop --yes") == f"{MARK}-env-2"
         assert await run("set env deploy/web A=edited") == "edited"
         assert await run(f"{project('$ENV', '$ENV')} --again") == f"{MARK}-env-3"
+        assert "edited" not in await cluster.run("get deploy/web -o json --show-managed-fields")
         assert await run(project("plain", "plain")) == "plain"
 
 
