@@ -15,6 +15,7 @@ MODULES = (
     "orchestr8.master.applications.edits",
     "orchestr8.master.applications.preview",
     "orchestr8.master.applications.route",
+    "orchestr8.master.applications.site_checks",
     "orchestr8.master.clones.route",
     "orchestr8.master.dashboard.edit",
     "orchestr8.master.dashboard.live",

@@ -27,8 +27,9 @@ def test_project_takes_no_port_or_host_name_and_opens_no_traffic():
     assert "egress" not in objects["NetworkPolicy/job"]["spec"]
     assert base64.b64decode(objects["Secret/web-env-file"]["data"]["URL"]) == b"https://copy.test"
     env = objects["Job/job"]["spec"]["template"]["spec"]["containers"][0]["env"]
-    assert {each["name"]: each["value"] for each in env} == {
-        "URL": "https://copy.test",
+    assert base64.b64decode(objects["Secret/job-variables"]["data"]["URL"]) == b"https://copy.test"
+    assert {each["name"]: each.get("value") or each["valueFrom"] for each in env} == {
+        "URL": {"secretKeyRef": {"name": "job-variables", "key": "URL"}},
         "ORCHESTR8_COPY_HOST": "copy.test",
         "ORCHESTR8_COPY_URL": "https://copy.test",
     }
