@@ -147,6 +147,20 @@ class ApplicationSpec(_Fields, frozen=True):
     attempt: int = 0
 
 
+class SpecOnlyOptions(_Fields, frozen=True):
+    """The fields of the spec that no generated object records, so that no undo takes them back."""
+
+    updates: UpdateOptions = UpdateOptions()
+    deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"
+
+    @classmethod
+    def of(cls, spec: ApplicationSpec) -> SpecOnlyOptions:
+        return cls(spec.updates, spec.deleted_data)
+
+    def put_into(self, spec: ApplicationSpec) -> ApplicationSpec:
+        return msgspec.structs.replace(spec, updates=self.updates, deleted_data=self.deleted_data)
+
+
 class ReleaseSummary(_Fields, frozen=True):
     """A copy of the operation, which is deleted after two days. ``generation`` is that of the edit that started it."""
 
@@ -198,6 +212,8 @@ class ApplicationStatus(_Fields, frozen=True):
     ``data`` says whether there is any data and how much of it is backed up, and ``unprotected`` describes the rest.
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
+    ``active_options`` apply instead of the spec's, which belong to an edit that has not succeeded. ``pending_options``
+    replace them if the running release of an edit succeeds.
     ``updater`` is the encrypted user as whom new digests are released.
     ``released_versions`` has digests of the images that releases have given each workload, newest first.
     ``reason`` names the cause of ``health`` in one word, and holds ``since`` then. Only a problem has a ``remedy``.
@@ -227,6 +243,8 @@ class ApplicationStatus(_Fields, frozen=True):
     writer: str = ""
     held_for: str = ""
     kept_options: str = ""
+    active_options: SpecOnlyOptions | None = None
+    pending_options: SpecOnlyOptions | None = None
     released_versions: dict[str, str] = {}
 
     @property
@@ -257,6 +275,14 @@ class Application(msgspec.Struct, frozen=True):
     @property
     def has_new_spec(self) -> bool:
         return self.generation != self.status.observed_generation
+
+    @property
+    def active_options(self) -> SpecOnlyOptions:
+        return self.status.active_options or SpecOnlyOptions.of(self.spec)
+
+    @property
+    def updates(self) -> UpdateOptions:
+        return self.active_options.updates
 
     def with_status(self, status: ApplicationStatus) -> Application:
         return Application.of(with_content(self.obj, status=msgspec.json.decode(msgspec.json.encode(status))))

@@ -172,7 +172,8 @@ def differing_fields(written: ApplicationSpec, live: ApplicationSpec) -> list[st
 def synchronized(written: ApplicationSpec, live: ApplicationSpec) -> ApplicationSpec:
     """Return a spec that means ``live``. It keeps the user's spelling, so that applying it again changes nothing."""
     shown = replace(live, source=replace(live.source, image=short_image(live.source.image)))
-    return replace(written, **{each: getattr(shown, each) for each in differing_fields(written, live)})
+    changes = {each: getattr(shown, each) for each in differing_fields(written, live)}
+    return replace(written, **changes, deleted_data=live.deleted_data)
 
 
 def short_image(image: str) -> str:

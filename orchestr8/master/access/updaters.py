@@ -17,7 +17,7 @@ from orchestr8.store.view import View
 
 def updating_applications(view: View) -> Iterator[Application]:
     found = (Application.of(each.obj) for each in view.stored_list(STORED_KIND) if isinstance(each.obj, CustomObject))
-    return (each for each in found if each.spec.updates.every_seconds)
+    return (each for each in found if each.updates.every_seconds)
 
 
 def find_updater(view: View, app: Application) -> Owner | None:

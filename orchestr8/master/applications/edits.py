@@ -22,6 +22,7 @@ from orchestr8.api.application import (
     ApplicationSpec,
     BuildOptions,
     ReleaseSummary,
+    SpecOnlyOptions,
 )
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.machinery.deletion import is_finished
@@ -67,8 +68,8 @@ def application_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
             yield LeaderJob((meta.uid, app.status.writer), work.delete, namespace, report=work.report_failed_deletion)
         elif app.has_new_spec and not meta.deletion_timestamp:
             yield LeaderJob((meta.uid, app.generation), work.release, namespace)
-        elif app.spec.updates.every_seconds and not meta.deletion_timestamp:
-            yield LeaderJob((meta.uid, app.spec.updates, app.status.updater), ImageFollower(deps, app).run, namespace)
+        elif app.updates.every_seconds and not meta.deletion_timestamp:
+            yield LeaderJob((meta.uid, app.updates, app.status.updater), ImageFollower(deps, app).run, namespace)
 
 
 def _spec_before_options(seen: ObservedApplication) -> ApplicationSpec:
@@ -85,6 +86,7 @@ class _ApplicationWrite:
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps, self._app = deps, app
         self._kept_options = ""
+        self._own_options: SpecOnlyOptions | None = None  # once the edit has proved valid
         self._namespace, self._name = app.obj.metadata.namespace, app.obj.metadata.name
 
     async def release(self, _: StartedJob) -> None:
@@ -111,8 +113,10 @@ class _ApplicationWrite:
             is_own_pending = has_pending_options and not is_foreign and (seen.awaits_commit or not seen.workloads)
             base = with_options(live, seen.branch.release) if is_own_pending and seen.branch else live
             spec = self._own_spec(base, fields)
+            live = (options := SpecOnlyOptions.of(spec)).put_into(live)  # they need no release
             is_needed = not seen.workloads or has_pending_options or differing_fields(spec, live)
             steps = await self._start(seen, writer, spec, live) if is_needed else None
+            self._own_options = options
         except (Orchestr8Error, msgspec.ValidationError) as error:
             if isinstance(error, Orchestr8Error) and (is_transient(error) or isinstance(error, TooManyRequests)):
                 raise
@@ -170,7 +174,9 @@ class _ApplicationWrite:
             status = replace(app.status, held_for=HELD_FOR_RELEASE if is_held else "", kept_options=self._kept_options)
             status = replace(status, current_release=release or status.current_release)
             writer = sealed_writer(view := self._deps.store.view(), app)
-            if app.spec.updates.every_seconds and writer and not writer.is_revert:
+            own, active = self._own_options, SpecOnlyOptions.of(self._observe().spec)
+            status = replace(status, active_options=active if release else own, pending_options=release and own)
+            if own and own.updates.every_seconds and writer and not writer.is_revert:
                 status = replace(status, updater=concealed_updater(view, app, writer.owner, self._deps.names.uid()))
             if release and release.phase == PENDING:
                 status = replace(status, health=RELEASING, message="")

@@ -22,6 +22,7 @@ from orchestr8.api.application import (
     ApplicationSpec,
     ApplicationStatus,
     ReleaseSummary,
+    SpecOnlyOptions,
     UpdateOptions,
 )
 from orchestr8.api.encoding import codec
@@ -88,9 +89,18 @@ class ObservedApplication(ApplicationMembers):
 
     @property
     def updates(self) -> UpdateOptions:
+        """Return the options for a release and its watch. Those of an edit already apply to its own release."""
+        app = find_application(self.view, self.namespace, self.name)
+        return (app.status.pending_options or app.active_options).updates if app else UpdateOptions()
+
+    def _released_options(self) -> SpecOnlyOptions:
         """Only the Application holds these options, so no rollback changes them, and no clone inherits them."""
         app = find_application(self.view, self.namespace, self.name)
-        return app.spec.updates if app else UpdateOptions()
+        if app is None or not (self.workloads or self.source or app.status.version):
+            return SpecOnlyOptions()
+        pending = app.status.pending_options
+        release = self._with_releases(app).current_release if pending else None
+        return pending if pending and release and release.phase == SUCCEEDED else app.active_options
 
     @cached_property
     def spec(self) -> ApplicationSpec:
@@ -118,14 +128,18 @@ class ObservedApplication(ApplicationMembers):
             spec = replace(
                 spec, hosts=served_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress)))
             )
-        spec = replace(spec, updates=self.updates)
+        spec = self._released_options().put_into(spec)
         return with_branch(spec, self.branch) if self.branch else spec
 
     def status(self, app: Application, now: dt.datetime) -> ApplicationStatus:
         status = self._with_releases(app)
+        if status.pending_options and status.current_release and status.current_release.phase in FINAL_PHASES:
+            status = replace(status, active_options=self._released_options(), pending_options=None)
+        if status.active_options == SpecOnlyOptions.of(app.spec):
+            status = replace(status, active_options=None)
         verdict, hosts = self._health(status, now), {host for e in self.labelled(Ingress) for host in served_hosts(e)}
         failures = (each for each in status.site_failures if each.host in hosts and verdict.health != STOPPED)
-        waiting = (each.name for each in status.images if each.waiting and app.spec.updates.every_seconds)
+        waiting = (each.name for each in status.images if each.waiting and app.updates.every_seconds)
         return replace(
             status,
             urls=tuple(dict.fromkeys(self._urls())),

@@ -6,7 +6,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from orchestr8.api.application import RELEASING, Application, ReleaseSummary
+from orchestr8.api.application import RELEASING, Application, ReleaseSummary, SpecOnlyOptions
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import PENDING, Operation
 from orchestr8.applications.edited_fields import WHOLE_SPEC, changed_fields
@@ -48,11 +48,22 @@ def check_settled(view: View, namespace: str, name: str) -> None:
 def completed_request(view: View, request: ReleaseRequest, user: Identity) -> ReleaseRequest:
     """Return the request with the options that it inherits. Raises Forbidden if the user could run no update."""
     request = _with_kept_options(view, request, user)
-    app = find_application(view, request.application.namespace, request.application.name)
-    updates = with_earlier_values(request.updates, app.spec.updates) if app else request.updates
+    seen = ObservedApplication(view, request.application.namespace, request.application.name)
+    updates = with_earlier_values(request.updates, _inherited_options(seen, user.user).updates)
     if updates.every_seconds and is_recorded(request):
         check_may_run_updates(view, user, request.application.namespace)
     return request
+
+
+def _inherited_options(seen: ObservedApplication, user: str) -> SpecOnlyOptions:
+    """Only its author inherits the options of a running edit, or of a first release that has created no workload."""
+    app = find_application(seen.view, seen.namespace, seen.name)
+    if app and (writer := sealed_writer(seen.view, app)) and writer.owner.is_same_user(user, seen.view):
+        if seen.unfinished and app.status.pending_options:
+            return app.status.pending_options
+        if not seen.workloads and WHOLE_SPEC in (writer.fields or ()):
+            return SpecOnlyOptions.of(app.spec)
+    return SpecOnlyOptions.of(seen.spec)
 
 
 def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> ReleaseRequest:
@@ -108,7 +119,7 @@ def record_step(
     metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=uid, creation_timestamp=created)
     app = find_application(view, options.namespace, options.name) or Application.new(metadata)
     seen, kept = ObservedApplication(view, options.namespace, options.name), ""
-    spec = seen.spec
+    spec = _inherited_options(seen, user.user).put_into(seen.spec)
     if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
         project = request.project.name if request.project else ""
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
@@ -118,6 +129,7 @@ def record_step(
         app = Application.of(with_metadata(app.obj, annotations=annotations))
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
     status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
+    status = replace(status, active_options=None, pending_options=None)
     status = status if seen.workloads else replace(status, version="")
     spec = synchronized(app.spec, with_options(spec, request))
     if spec.updates.every_seconds:

@@ -77,7 +77,8 @@ class ReleaseSession(RequesterApi):
     @property
     def follows_images(self) -> bool:
         app = find_application(self.view, self.namespace, self.name)
-        return bool(self.request.updates.every_seconds or (app and app.spec.updates.every_seconds))
+        options = app and (app.status.pending_options or app.active_options)
+        return bool(self.request.updates.every_seconds or (options and options.updates.every_seconds))
 
     async def pause(self, step: str, seconds: float = _POLL_SECONDS, *, is_failing: bool = False) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""

@@ -95,7 +95,7 @@ class ImageFollower:
     def __init__(self, deps: ApiDeps, app: Application) -> None:
         self._deps = deps
         self._meta = app.obj.metadata
-        self._every_seconds = app.spec.updates.every_seconds or 0
+        self._every_seconds = app.updates.every_seconds or 0
         self._answers: dict[str, tuple[float, int, TagAnswer]] = {}  # with their expiry and the failures in a row
 
     async def run(self, _: StartedJob) -> None:
@@ -104,7 +104,7 @@ class ImageFollower:
             # A revocation is stored even during the pause, because it expires.
             user, updater = self._find_user(app), find_updater(seen.view, app)
             is_paused = user and updater and updater.is_login_expired(self._deps.clock.now())
-            if not (app.has_new_spec or seen.unfinished or is_paused):
+            if not (app.has_new_spec or app.status.pending_options or seen.unfinished or is_paused):
                 await self._advance(app, seen, user)
             await trio.sleep(min(self._every_seconds, _TICK_SECONDS))
 

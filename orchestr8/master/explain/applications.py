@@ -74,7 +74,7 @@ def explain_application(
     if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
         reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED, STARTING) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
-        for image in (each for each in app.status.images if each.waiting and app.spec.updates.every_seconds):
+        for image in (each for each in app.status.images if each.waiting and app.updates.every_seconds):
             found.lines.append(f"An update of {image.name} {_describe_update(view, app, image, now)}.")
     for part in (parts := [obj] if members is None else members):
         found.subjects.add(_subject(part))

@@ -25,7 +25,7 @@ def update_waits(view: View, app: Application, image: FollowedImage, now: dt.dat
     meta, waits = app.obj.metadata, []
     if image.error:
         waits.append(f"a successful check of its tag ({image.error})")
-    if (left := (app.spec.updates.min_age_seconds or 0) - age_seconds) > 0 and app.spec.updates.min_age_seconds:
+    if (left := (app.updates.min_age_seconds or 0) - age_seconds) > 0 and app.updates.min_age_seconds:
         waits.append(f"its minimum age, which it reaches at {_format_time(now + dt.timedelta(seconds=left))}")
     if (window := maintenance_settings(view).window) and open_since(view, now) is None:
         waits.append(f"the maintenance window ({window})")

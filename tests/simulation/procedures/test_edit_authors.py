@@ -28,7 +28,7 @@ from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import key_of, put
 from orchestr8.store.command import Txn
 from tests.simulation.procedures.harness import simulated_cluster
-from tests.simulation.procedures.shop import deploy, running_commands, served
+from tests.simulation.procedures.shop import VOLUME, deploy, running_commands, served
 from tests.simulation.procedures.tags import TAG, finish_update, images, move, updates
 
 KIM = "--as kim"
@@ -259,6 +259,58 @@ async def test_updates_run_as_the_last_user_who_must_be_able_to_rehearse(tmp_pat
         users = [each.status.requester.user for each in updates(cluster)]
         assert users[0] == "bo" != users[1]
         await cluster.run(f"deploy --image {TAG} --every 0 {KIM}")
+
+
+@pytest.mark.parametrize("next_command", [patch(env={"ANN": "1"}), f"deploy --image {TAG} -e ANN=1", "retry"])
+async def test_options_that_no_object_records_take_effect_only_with_their_edit(tmp_path, autojump_clock, next_command):
+    async with team(tmp_path, first="") as cluster:
+        await cluster.run("create rolebinding bo --clusterrole orchestr8:developer --user bo")
+        move(cluster, 1)
+        await cluster.run(f"deploy --image {TAG}")
+        await cluster.run(patch(updates={"minAgeSeconds": 1}))
+        await outcome(cluster)
+        await cluster.run(patch("--as bo", envFrom=["late"], updates={"everySeconds": 60}, deletedData="ignore"))
+        assert (await outcome(cluster)).phase == "Failed" and shop(cluster).spec.updates.every_seconds
+        await cluster.run("create secret generic late")
+        move(cluster, 2)
+        await trio.sleep(120)
+        assert not updates(cluster) and not shop(cluster).status.images
+
+        await cluster.run(patch("--as bo", attempt=1) if (is_retried := next_command == "retry") else next_command)
+        assert (await outcome(cluster)).phase == "Succeeded"
+        move(cluster, 3)
+        await trio.sleep(120)
+        spec, users = shop(cluster).spec, {each.status.requester.user for each in updates(cluster)}
+        assert (spec.updates.every_seconds, spec.deleted_data) == ((60, "ignore") if is_retried else (None, "refuse"))
+        assert spec.updates.min_age_seconds == 1 and users == ({"bo"} if is_retried else set())
+
+
+async def test_only_its_author_gives_up_deleted_data_after_a_failed_edit(tmp_path, autojump_clock):
+    async with team(tmp_path, options=VOLUME) as cluster:
+        await cluster.run(patch(volumes=[]))
+        await outcome(cluster)
+        await cluster.run("delete pvc shop-data")
+        await cluster.run(patch(KIM, **kims_fields(cluster), deletedData="ignore"))
+        assert (await outcome(cluster)).phase == "Failed"
+        await cluster.run(patch(volumes=[{"path": "/data", "storageClass": "disk"}]))
+        assert "would start empty" in (await outcome(cluster)).message
+        for change in ({"volumes": [], "deletedData": "refuse"}, {"deletedData": "ignore"}):
+            await cluster.run(patch(**change))
+            await outcome(cluster)
+        await cluster.run(patch(volumes=[{"path": "/data", "storageClass": "disk"}]))
+        assert (await outcome(cluster)).phase == "Succeeded"
+
+
+async def test_updates_of_a_failed_first_deploy_stay_with_its_author(tmp_path, autojump_clock):
+    async with team(tmp_path, first="") as cluster:
+        await cluster.run("create rolebinding bo --clusterrole orchestr8:developer --user bo")
+        move(cluster, 1)
+        for user, every_seconds in (("", None), ("--as bo", 60)):
+            await cluster.fail(f"deploy --image {TAG} --every 1m --release-command 'exit 1' --as bo")
+            await cluster.run(f"deploy --image {TAG} --release-command true {user}")
+            await outcome(cluster)
+            assert shop(cluster).spec.updates.every_seconds == every_seconds
+            await cluster.run("delete app shop")
 
 
 async def test_updates_pause_30_days_after_their_owners_last_login(tmp_path, autojump_clock):

@@ -7,10 +7,11 @@ from shlex import quote
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.application import FINALIZER, Application, ApplicationSpec
+from orchestr8.api.application import FINALIZER, Application, ApplicationSpec, SpecOnlyOptions
 from orchestr8.api.apply.last_applied import last_applied
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import Object, with_metadata
@@ -40,6 +41,7 @@ from orchestr8.master.state.application_members import ApplicationMembers, ref_o
 from orchestr8.store.view import View
 
 _EARLIER_FIELDS_MAX = 10_000  # a series of failed edits must not grow the status without limit
+_POLLING_FIELDS = {WHOLE_SPEC, ("updates",), ("updates", "everySeconds")}
 
 
 def admit_application(request: AdmissionRequest, obj: Any) -> Any:
@@ -66,14 +68,17 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     fields = _own_fields(request, stored, spec) if stored else {WHOLE_SPEC}
     is_held = stored and (stored.status.held_for or stored.has_new_spec)
     dropped = [each for each in ("source", "previews", "rehearse") if is_held and not touches(fields, each)]
+    active = stored.active_options if stored else SpecOnlyOptions()
     if is_revert := ACTING_REVERT in context.identity.extra:
         _check_revert(request, spec, old or ApplicationSpec())
-    elif spec.updates.every_seconds:
+    elif (spec if fields & _POLLING_FIELDS else active).updates.every_seconds:
         check_may_run_updates(view, context.identity, namespace)
     check_may_release(view, context.identity, namespace, stored.spec if stored else ApplicationSpec(), spec, dropped)
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
-    owner = new_owner(context.identity, view, context.now)
-    return with_writer(view, Application.of(obj), owner, fields, is_revert=is_revert).with_readiness(context.now).obj
+    owner, app = new_owner(context.identity, view, context.now), Application.of(obj)
+    if active != SpecOnlyOptions.of(spec):
+        app = app.with_status(replace(app.status, active_options=active))
+    return with_writer(view, app, owner, fields, is_revert=is_revert).with_readiness(context.now).obj
 
 
 def _own_fields(request: AdmissionRequest, stored: Application, spec: ApplicationSpec) -> set[FieldPath]:

@@ -56,7 +56,7 @@ def failed_updates(view: View, now: dt.datetime) -> Iterator[Problem]:
 def unchecked_images(view: View, now: dt.datetime) -> Iterator[Problem]:
     for app in all_applications(view):
         errors = [f"cannot check for a newer {each.name}: {each.error}" for each in app.status.images if each.error]
-        if errors and app.spec.updates.every_seconds:
+        if errors and app.updates.every_seconds:
             hurts = affected_object(app.obj.kind, app.obj.metadata.namespace, app.obj.metadata.name)
             remedy = "check the tag, the pull secrets, and `insecure` or `caBundle` in ClusterSettings' spec.registries"
             yield Problem(reason="ImageNotChecked", cause="; ".join(errors), hurts=hurts, remedy=remedy)
