@@ -53,6 +53,7 @@ archive of PostgreSQL, and its masters are not rebooted.
 from tests.simulation.combinations import (  # noqa: F401 - actions
     bind_mounts,
     corrections,
+    developers,
     holds,
     image_volumes,
     previews,

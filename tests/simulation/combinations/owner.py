@@ -6,6 +6,7 @@ import contextlib
 import math
 import re
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,6 +30,8 @@ from tests.simulation.combinations.sites import NAMESPACE, Client, Excuse, Reque
 from tests.simulation.procedures.harness import SimulatedCluster
 
 _INSIST_SECONDS = 3.0
+_EXIT_FORBIDDEN = 5
+_USER = ContextVar("user", default="")  # of one action, because actions overlap
 
 
 class Finding(NamedTuple):
@@ -77,13 +80,25 @@ class Owner:
 
     # -- commands --
 
+    @contextlib.contextmanager
+    def acting_as(self, user: str) -> Iterator[None]:
+        """Run this task's commands as a user who must have the permissions for all of them."""
+        token = _USER.set(user)
+        try:
+            yield
+        finally:
+            _USER.reset(token)
+
     async def attempt(self, line: str, stdin: str = "") -> Result:
         """Run a command, which may fail. If its master dies, also wait for the operations that were running."""
+        line += f" --as {user}" if (user := _USER.get()) else ""
         self.world.record(f"$ orchestr8 {line}")
         kills = self.cluster.kills
         result = await self.cluster.attempt_once(line, stdin)
         self.world.record(f"exit {result.exit_code} from `{line}`: {' '.join(result.output.split())[-600:]}")
         self.world.happened["commands that failed" if result.exit_code else "commands that succeeded"] += 1
+        if user and result.exit_code == _EXIT_FORBIDDEN:
+            self.report("a user lacks a permission of the role", f"`{line}` printed: {result.output}")
         if result.exit_code and (self.cluster.kills > kills or not all(m.running for m in self.world.masters.values())):
             await self.wait_for_operations()
         return result
