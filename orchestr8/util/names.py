@@ -47,14 +47,14 @@ class _OwnedNames(NameGenerator):
         self._owner_uid = owner_uid
 
     def uid(self) -> str:
-        return _with_mark(super().uid(), self._owner_uid)
+        return with_mark(super().uid(), self._owner_uid)
 
 
 def is_generated_for(uid: str, owner_uid: str) -> bool:
-    return uid == _with_mark(uid, owner_uid)
+    return uid == with_mark(uid, owner_uid)
 
 
-def _with_mark(uid: str, owner_uid: str) -> str:
+def with_mark(uid: str, owner_uid: str) -> str:
     """Replace the last 48 bits with a digest of the others and the owner. Stored objects depend on this formula."""
     start = uid.rpartition("-")[0]
     return f"{start}-{hashlib.sha256(f'{owner_uid} {start}'.encode()).hexdigest()[:12]}"

@@ -26,9 +26,11 @@ from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.planners.selection import is_recorded
 from orchestr8.master.applications.reconcile import is_defined
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
-from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
+from orchestr8.store.command import Delete
 from orchestr8.store.view import View
+from orchestr8.util.names import is_generated_for, with_mark
 
 
 def is_unsettled(view: View, namespace: str, name: str) -> bool:
@@ -116,7 +118,8 @@ def record_step(
     if not is_recorded(request) or not is_defined(view):
         return None
     check_settled(view, options.namespace, options.name)
-    metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=uid, creation_timestamp=created)
+    own_uid = with_mark(uid, operation.obj.metadata.uid)
+    metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=own_uid, creation_timestamp=created)
     app = find_application(view, options.namespace, options.name) or Application.new(metadata)
     seen, kept = ObservedApplication(view, options.namespace, options.name), ""
     spec = _inherited_options(seen, user.user).put_into(seen.spec)
@@ -140,3 +143,14 @@ def record_step(
     fields = changed_fields(synchronized(app.spec, seen.spec), spec) if seen.workloads else {WHOLE_SPEC}
     changed = with_writer(view, changed, user, fields)
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
+
+
+def withdraw_step(name: str, operation: Operation, view: View) -> TransactionStep | None:
+    """Delete the Application that was created for a refused release, unless it has been used since."""
+    app, seen = find_application(view, operation.namespace, name), ObservedApplication(view, operation.namespace, name)
+    if app is None or not is_generated_for(app.obj.metadata.uid, operation.obj.metadata.uid):
+        return None
+    is_newest = app.status.current_release is not None and app.status.current_release.operation == operation.name
+    if not is_newest or app.has_new_spec or app.obj.metadata.finalizers or seen.workloads or seen.source:
+        return None
+    return TransactionStep((unchanged(app.obj),), (Delete(key_of(app.obj)),))

@@ -10,12 +10,16 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from orchestr8.errors import Orchestr8Error
+from orchestr8.api.operation import BAD_OPTION
+from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master.access.lost_requesters import is_cancelled
+from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.applications.facts import warn_about_unapplied_values
 from orchestr8.master.applications.planners.selection import planner_for
 from orchestr8.master.applications.preparation import prepare_release
 from orchestr8.master.applications.record import ReleaseRecord, load_record, store_record
+from orchestr8.master.applications.recording import withdraw_step
 from orchestr8.master.applications.released_versions import record_versions_step
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.site import ReleaseSites
@@ -25,7 +29,11 @@ from orchestr8.master.applications.waiting import TemplateReplaced
 from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter
 from orchestr8.master.operations.requested import OperationRun, is_transient
+from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources.branches import combined_step
+
+# Unlike a failed build or pull, these reject the request itself, so its options are not worth keeping.
+_REFUSALS = {BAD_OPTION, *(each.code for each in (AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound))}
 
 
 async def perform_release(run: OperationRun) -> None:
@@ -67,6 +75,8 @@ async def _commit(session: ReleaseSession) -> tuple[ReleaseRecord, ReleaseSites]
     except Orchestr8Error as error:
         if not is_transient(error):
             await warn_about_unapplied_values(session)
+            if status_of(error).reason in _REFUSALS and not is_cancelled(session.view, session.run.operation):
+                await propose_steps(session.deps, partial(withdraw_step, session.name, session.run.operation))
             session.warn(*filter(None, [describe_kept_options(session)]))
         raise
     return record, sites

@@ -118,6 +118,22 @@ async def test_deploy_keeps_the_options_of_a_failed_first_release_but_not_of_an_
         assert (status.health, status.version, status.kept_options) == ("Healthy", "shop:v2", "")
 
 
+async def test_a_refused_first_deploy_leaves_no_application(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run("create rolebinding kim --clusterrole edit --user kim")
+        await cluster.run("create quota limit --hard persistentvolumeclaims=0")
+        for options in ("--database db", "--env-from keys", "--volume /data", "--port 80 --host a.test --as kim"):
+            refusal = await cluster.attempt(deploy(cluster, "v1", options))
+            assert refusal.exit_code and "keeps these options" not in refusal.output
+            assert shop(cluster) is None, refusal.output
+        assert "keeps these options" in await cluster.fail(
+            deploy(cluster, "v1", "-e MODE=red --release-command 'exit 1'")
+        )
+        assert (await cluster.attempt(deploy(cluster, "v1", "--env-from keys"))).exit_code
+        await cluster.run("create secret generic keys")
+        assert "| red" in (await cluster.attempt(deploy(cluster, "v1", "--release-command 'echo $MODE'"))).output
+
+
 async def test_edits_are_released_and_a_deletion_keeps_the_data(tmp_path, autojump_clock):
     def container():
         return cluster.view.get(Deployment, "default", "shop").spec.template.spec.containers[0]

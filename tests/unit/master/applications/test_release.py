@@ -373,6 +373,8 @@ async def test_worker_has_left_the_newer_image_when_the_restored_data_is_unlocke
 
 async def test_failed_first_release_says_that_its_options_are_kept(world, autojump_clock):
     kept = "The next deploy keeps these options"
+    assert kept not in str(await world.release("shop:1", envSecrets=["keys"]))  # a refusal
+    assert kept in (await migrated(world, "shop:1", "Failed"))[-1]["error"]["message"]
     assert kept in printed(await world.release("shop:1", envSecrets=["keys"]), WARNING)[-1]
     assert "secret keys" in (await world.release("shop:1"))[-1]["error"]["message"]
     await world.call("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "keys"}})
