@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import hashlib
+import hmac
 import json
 import re
 from collections.abc import Iterable, Mapping
@@ -106,12 +107,21 @@ def build_inputs_digest(
     architecture: str,
     secret_ids: Iterable[str],
     is_rewritten: bool,
+    key: str,
+    earlier_names: Iterable[str],
 ) -> str:
-    """Return the tag of a built image. ``base_digests`` are those of the base images that the cluster has loaded."""
+    """Return the tag of a built image. ``base_digests`` are those of the base images that the cluster has loaded.
+
+    Without ``key``, a viewer could test guesses of a password in ``args``. An image that was named without one is
+    still reused, because its name is public already, and a new one would restart its pods.
+    """
     options = [sorted(args.items()), target, architecture]
     options += sorted(secret_ids)  # only the IDs: a digest of a value would let others guess it
     options += ["rewritten"] if is_rewritten else []  # part of the tags of existing images
-    return short_digest(json.dumps([files_digest, dockerfile, sorted(base_digests), options]))
+    plain = short_digest(inputs := json.dumps([files_digest, dockerfile, sorted(base_digests), options]))
+    if not (args and key) or any(each.rpartition(":")[2].startswith(plain) for each in earlier_names):
+        return plain
+    return hmac.new(key.encode(), inputs.encode(), "sha256").hexdigest()[:_DIGEST_CHARS]
 
 
 def built_object_name(image: str) -> str:

@@ -38,7 +38,7 @@ from orchestr8.master.applications.pods import loaded_on, ready_nodes
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.typed import as_type
 from orchestr8.master.builds.ownership import usable_images
-from orchestr8.master.builds.permission import check_may_build, check_untrusted_build
+from orchestr8.master.builds.permission import check_may_build, check_untrusted_build, naming_key
 from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.branches import GitCheckout
@@ -245,6 +245,8 @@ def _name_image(
         architecture=packed.details.architecture,
         secret_ids=build.secrets,
         is_rewritten=bool(packed.rewrite),
+        key=naming_key(view, session.namespace),
+        earlier_names=(each.spec.names[0] for each in earlier),
     )
     same = next((each for each in earlier if each.spec.names[0].startswith(name)), None)
     if same is None:

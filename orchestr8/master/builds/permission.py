@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hmac
 import re
 
 from orchestr8 import limits
@@ -9,7 +10,8 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.builds import CONFINED_FEATURE, CONFINED_NEEDS
 from orchestr8.api.images.loaded_image import LoadedImage
-from orchestr8.errors import BadRequest, Forbidden
+from orchestr8.backup.key_sync import shared_key
+from orchestr8.errors import BadRequest, Forbidden, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.store.view import View
@@ -29,6 +31,13 @@ def check_may_build(identity: Identity, view: View, namespace: str) -> None:
     """Raise Forbidden unless the user may build in the namespace."""
     if not authorization.is_admin(identity, view):
         authorization.check(identity, to_build(namespace), view)
+
+
+def naming_key(view: View, namespace: str) -> str:
+    """Return the key for the names of a namespace's built images. Only users who may build there get it."""
+    if (key := shared_key(view)) is None:
+        raise Unavailable("the masters have not shared the recovery key yet: try again in a moment")
+    return hmac.new(key.secret, f"image names of {namespace}".encode(), "sha256").hexdigest()
 
 
 def check_untrusted_build(view: View, namespace: str, node_name: str) -> None:

@@ -1,6 +1,7 @@
 """Serve /orchestr8/v1/builds/NAMESPACE, the part of master/hosts/images.py that is safe for a namespace's editors.
 
     GET nodes                                       {nodes: [name], items: [Node]}  what choosing a node needs
+    GET key                                         {key}  for the names of images with build arguments
     GET states                                      {name: state}
     GET loadedimages, loadedimages/NAME             the images that the namespace may use
     PATCH, DELETE loadedimages/NAME                 mark a private image as requested, or remove it
@@ -29,8 +30,15 @@ from orchestr8.master.apiserver.messages import AnyResponse, StreamResponse, jso
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.builds import ownership
-from orchestr8.master.builds.permission import check_image_name, check_may_build, check_untrusted_build, to_build
+from orchestr8.master.builds.permission import (
+    check_image_name,
+    check_may_build,
+    check_untrusted_build,
+    naming_key,
+    to_build,
+)
 from orchestr8.master.hosts.images import image_states, put_blob, ready_nodes, relay_build
+from orchestr8.master.state.concealment import wait_for_key
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -41,6 +49,9 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     match method, rest:
         case "GET", ["nodes"]:
             return json_response({"nodes": ready_nodes(deps), "items": list(map(_for_placement, view.list(Node)))})
+        case "GET", ["key"]:
+            await wait_for_key(deps.store)
+            return json_response({"key": naming_key(deps.store.view(), namespace)})
         case "GET", ["states"]:
             return json_response(image_states(view, ownership.usable_images(view, namespace)))
         case "GET", ["loadedimages"]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from unittest.mock import AsyncMock
 
 import pytest
@@ -78,6 +79,35 @@ async def test_application_is_chosen_only_if_there_is_no_doubt(tmp_path, autojum
         for options in ("", "-n default", ""):
             await cluster.run(f"{deploy} {options}")
         assert [namespace for namespace, _ in builds] == ["test", "live", "live", "default", "default"]
+
+
+async def test_a_viewer_cannot_derive_an_images_name_from_its_build_arguments(tmp_path, autojump_clock):
+    owners = []
+
+    def prepare(cluster, monkeypatch):
+        owners.append(Owner(cluster, Scenario(1, 1, ()), tmp_path, monkeypatch))
+
+    async def deploy(password, *, has_key=True, options=""):
+        """Without the key, the name is what an earlier release has chosen, and what a viewer can compute."""
+        with pytest.MonkeyPatch.context() as patch:
+            if not has_key:
+                patch.setattr("orchestr8.cli.applications.builds.images._fetch_naming_key", lambda _: "")
+            result = await cluster.attempt(f"deploy {directory} --name shop --build-arg PASSWORD={password} {options}")
+        assert result.exit_code == 0, result.output
+        return set(re.findall(r"localhost/default/shop:\w+", result.output))
+
+    async with simulated_cluster(tmp_path, masters=1, prepare=prepare) as cluster:
+        version = owners[0].images.new_version("shop")
+        directory = owners[0].images.check_out(version, {"Dockerfile": dockerfile(version)})
+        for user, role in (("kim", "edit"), ("max", "view")):
+            await cluster.run(f"create rolebinding {user} --clusterrole {role} --user {user}")
+        (earlier,) = await deploy("old", has_key=False)
+        assert await deploy("old") == {earlier}
+        (keyed,) = await deploy("new", options="--dry-run -o yaml")
+        assert await deploy("new", options="--dry-run -o yaml --as kim") == {keyed}
+        (guessed,) = await deploy("new", has_key=False, options="--dry-run -o yaml")
+        assert len({earlier, keyed, guessed}) == 3
+        await cluster.fail("get --raw /orchestr8/v1/builds/default/key --as max", 5)
 
 
 async def test_port_comes_from_the_image_after_a_failed_first_build(tmp_path, autojump_clock):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Iterable, Iterator
+from urllib.parse import quote
 
 import msgspec
 
@@ -38,7 +39,7 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
-from orchestr8.errors import AlreadyExists, BadRequest, Forbidden
+from orchestr8.errors import AlreadyExists, BadRequest, Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 
 __all__ = ["BuildRequest", "BuiltImage", "ImageBuild", "build_image", "has_earlier_build", "prepare_image"]
@@ -114,6 +115,7 @@ class ImageBuild:
         if args := self._dockerfile.commit_args(request.commit):
             self._request = dataclasses.replace(request, args={**request.args, **args})
             self._dockerfile = read_dockerfile(self._request, self._context, self._architecture)
+        self._key = _fetch_naming_key(cluster) if self._request.args else ""
         if left_out := self._context.describe_left_out():
             echo(sanitized(left_out), err=True)
 
@@ -210,6 +212,8 @@ class ImageBuild:
             architecture=self._architecture,
             secret_ids=self._request.secrets,
             is_rewritten=bool(self._dockerfile.required_rewrite()),
+            key=self._key,
+            earlier_names=map(_name, self._earlier),
         )
 
     def _is_available(self, image: Object) -> bool:
@@ -222,6 +226,13 @@ class ImageBuild:
         node = choose_node(self._nodes, self._architecture, previous, is_untrusted=self.paths.is_namespaced)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return node
+
+
+def _fetch_naming_key(cluster: Cluster) -> str:
+    try:
+        return str(cluster.api.get(f"/orchestr8/v1/builds/{quote(cluster.namespace)}/key")["key"])
+    except NotFound:  # a master of 0.3.0 answers during an upgrade
+        return ""
 
 
 def _earlier_builds(loaded: Iterable[Object], prefix: str) -> list[Object]:
