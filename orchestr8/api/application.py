@@ -187,6 +187,15 @@ class FollowedImage(_Fields, frozen=True):
     is_monitored: bool = False
 
 
+class KnownDatabase(_Fields, frozen=True):
+    """The arguments with which `database create` can open a database's data. Empty ones mean the defaults."""
+
+    name: str
+    engine: str
+    version: str = ""
+    image: str = ""
+
+
 class SiteFailure(_Fields, frozen=True):
     """``cause`` completes "the site HOST ...". ``is_partial`` means that some requests or proxies still succeed."""
 
@@ -214,6 +223,7 @@ class ApplicationStatus(_Fields, frozen=True):
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``active_options`` apply instead of the spec's, which belong to an edit that has not succeeded. ``pending_options``
     replace them if the running release of an edit succeeds.
+    ``known_databases`` includes those that were deleted while the workloads use them.
     ``updater`` is the encrypted user as whom new digests are released.
     ``released_versions`` has digests of the images that releases have given each workload, newest first.
     ``reason`` names the cause of ``health`` in one word, and holds ``since`` then. Only a problem has a ``remedy``.
@@ -237,6 +247,7 @@ class ApplicationStatus(_Fields, frozen=True):
     workloads: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     databases: tuple[str, ...] = ()
+    known_databases: tuple[KnownDatabase, ...] = ()
     images: tuple[FollowedImage, ...] = ()
     update: str = ""
     updater: str = ""

@@ -47,6 +47,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, used_databases
+from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import is_past_grace_period, workload_problems
@@ -120,7 +121,7 @@ class HealthJudge:
         templates = (each.spec.template.spec for each in members.workloads)
         for name in used_databases(self._view, self._namespace, templates):
             if self._view.get(Deployment, self._namespace, name) is None:
-                remedy = f"orchestr8 database create ENGINE {quote(name)} {where} --deleted-data restore"
+                remedy = recreation_command(self._view, self._namespace, name)
                 yield Verdict(DEGRADED, DATABASE_MISSING, f"its database {name} does not exist", remedy)
         for name in members.boundary.claims:
             claim = self._view.get(PersistentVolumeClaim, self._namespace, name)

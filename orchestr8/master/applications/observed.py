@@ -51,6 +51,7 @@ from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.concealment import reveal
+from orchestr8.master.state.lost_databases import known_databases
 from orchestr8.master.volume_rules.unprotected import unprotected_among
 
 
@@ -159,6 +160,7 @@ class ObservedApplication(ApplicationMembers):
             workloads=tuple(map(title_of, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),
             databases=tuple(each.metadata.name for each in self.databases),
+            known_databases=known_databases(self, status.known_databases),
         )
 
     @cached_property

@@ -17,6 +17,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.validation import CheckedPlan
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.state.lost_databases import find_known_database, recreation_command
 
 _MANIFEST_SECONDS = 60.0
 
@@ -93,4 +94,6 @@ def _no_database(api: RequesterApi, name: str) -> OperationFailed:
         "see `orchestr8 database list -A`, or create it: "
         f"orchestr8 database create ENGINE {quote(name)} -n {api.namespace}"
     )
+    if find_known_database(api.view, api.namespace, name):
+        hint = f"it was deleted. To bring it back with its data: {recreation_command(api.view, api.namespace, name)}"
     return OperationFailed(f"there is no database {name} in namespace {api.namespace}", hint, NotFound.code)

@@ -28,6 +28,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.state.application_members import find_application, used_databases
+from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
@@ -94,12 +95,12 @@ def explain_application(
     subjects = dict.fromkeys(FAILOVER_REASONS, claims) | dict.fromkeys(_CLAIM_REASONS, used)
     subjects |= {reason: set() for reason in (STOPPED_BY_RELEASE, *WRITE_FAILURE_REASONS)}  # the cluster's list may lag
     subjects[SITE_DOWN] = found.subjects | set(map(_subject, ingresses_of(view, namespace, parts)))
-    found.lines += _describe_databases(view, namespace, pods)
     rejected = (problem for part in parts for problem in failed_writes(view, now, within=part))
     listed = (each for each in known if each.hurts in subjects.get(each.reason, found.subjects) and not each.pods)
     current = (*workload_problems(view, pods, now), *pod_replication_warnings(view, pods, now))
     outages = (each for subject, each in stopped.items() if subject in found.subjects)
     problems = worst_first([*outages, *rejected, *current, *map(_without_referral, listed)])
+    found.lines += _describe_databases(view, namespace, pods, {each.remedy for each in problems[:_MAX_PROBLEMS]})
     if len(problems) > _MAX_PROBLEMS:
         found.lines.append(f"Showing {_MAX_PROBLEMS} of {len(problems)} problems.")
     shown, state = by_id(problems[:_MAX_PROBLEMS]), "\n".join(found.lines)
@@ -191,13 +192,14 @@ def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
     found.pods.update((pod.metadata.name, pod) for pod in pods)
 
 
-def _describe_databases(view: View, namespace: str, pods: Iterable[Pod]) -> Iterator[str]:
-    """Name the pods' databases that do not serve. A pod often stays ready without its database."""
+def _describe_databases(view: View, namespace: str, pods: Iterable[Pod], advised: set[str]) -> Iterator[str]:
+    """Name the pods' databases that do not serve, unless a problem does. A pod often stays ready without one."""
     for name in used_databases(view, namespace, (pod.spec for pod in pods)):
         server = view.get(Deployment, namespace, name)
         if server is None:
-            yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
-            yield f"next:  orchestr8 database create ENGINE {quote(name)} -n {namespace} --deleted-data restore"
+            if (command := recreation_command(view, namespace, name)) not in advised:
+                yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
+                yield f"next:  {command}"
         elif DATABASE_LABEL in server.metadata.labels and not server.status.ready_replicas:
             yield f"The pods use the database {name}, which is not ready."
             yield f"next:  orchestr8 why deploy/{quote(name)} -n {namespace}"

@@ -170,8 +170,12 @@ async def test_a_stopped_or_deleted_database_is_the_cause(tmp_path, autojump_clo
         await sites.recovers()
         assert (await sites.cluster.attempt("database delete db --yes")).exit_code == 0
         await sites.becomes("Down", "DatabaseMissing", "its database db does not exist")
-        command = sites.status().remedy.removeprefix("orchestr8 ").replace("ENGINE", "postgres --version 15")
-        result = await sites.cluster.attempt(f"{command} --storage-class disk")
+        command = "database create postgres db -n default --deleted-data restore --version 15"
+        assert sites.status().remedy == f"orchestr8 {command}"
+        for line in ("why app/shop", "why deploy/shop", "deploy --image registry.test/shop:v0 -e A=1"):
+            printed = " ".join((await sites.cluster.attempt(line)).output.split())
+            assert printed.count("database create") == printed.count(command) == 1, printed
+        result = await sites.cluster.attempt(command)
         assert result.exit_code == 0, result.output
         await sites.recovers()
 
