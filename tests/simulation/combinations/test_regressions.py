@@ -38,6 +38,7 @@ SCENARIOS = [
     # a correction waits until the release that it corrects has timed out
     "seed=1 copy=2; 0s correct shop edit; 0s correct wiki rollback",
     "seed=2 copy=2 shop=command; 0s push good; 40s correct-by-push; 0s correct wiki deploy",
+    "seed=1 copy=2; 0s deploy wiki 500; 2s malfunction wiki hangs",  # an undo calls a hanging site running
     # a developer's role is enough for each kind of work
     "seed=1 copy=2; 0s develop rewind adds; 60s develop rehearse good; 60s develop edit good",
     # an edit keeps the zero replicas of a migration
