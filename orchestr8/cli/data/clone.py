@@ -16,10 +16,9 @@ from orchestr8.cli.options.times import AT_HELP, format_time, parse_time
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster, duration_seconds
+from orchestr8.cli.transport.cluster import CLONES_PATH, Cluster, duration_seconds
 from orchestr8.util.terminal_text import sanitized
 
-_CLONES_PATH = "/orchestr8/v1/clones"
 _EXAMPLES = """\b
 Examples:
   orchestr8 clone shop shop-test --host test.example.org --ttl 3d
@@ -66,7 +65,7 @@ def _create(cluster: Cluster, source: str, copy: str, options: dict[str, Any]) -
     if options["at"] is not None:
         request["at"] = parse_time(options["at"], cluster.clock.now()).isoformat()
         echo(f"--at {options['at']} means {format_time(request['at'])}", err=True)
-    result = run_with_progress(cluster, f"{_CLONES_PATH}/{quote(source, safe='')}", request, "")
+    result = run_with_progress(cluster, f"{CLONES_PATH}/{quote(source, safe='')}", request, "")
     expiry = f"expires at {_time(result['expiresAt'])}" if result["expiresAt"] else "does not expire"
     if not result["isNew"]:
         echo(f"namespace/{copy} is already a copy of {source}, and keeps its data. It {expiry}")
@@ -108,7 +107,7 @@ def _list(cluster: Cluster) -> None:
             return sanitized(f"with branch {item['preview']['branch']}")
         return _time(item["expiresAt"]) if item["expiresAt"] else "never" if item["isComplete"] else "being created"
 
-    if not (items := cluster.api.get(_CLONES_PATH)["items"]):
+    if not (items := cluster.api.get(CLONES_PATH)["items"]):
         echo("No copies found. Create one with `orchestr8 clone NAMESPACE COPY`.", err=True)
         return
     printing.TextTable(("name", "source", "age", "host", "expires")).show(

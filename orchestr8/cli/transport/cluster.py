@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from orchestr8.api.cluster.upgrade_gate import Feature
 
 MASTERS_PATH = "/orchestr8/v1/masters"
+CLONES_PATH = "/orchestr8/v1/clones"
 SOURCES_PATH = "/orchestr8/v1/sources"
 _DISCOVERY_SECONDS = 600
 _LAST_SERVER_SECONDS = 60

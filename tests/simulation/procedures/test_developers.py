@@ -131,6 +131,8 @@ async def test_roles_apply_in_a_preview_until_they_are_revoked(tmp_path, autojum
         await follow_with_preview(cluster)
         preview = await cluster.wait_for("the preview is ready", ready_preview)
         await cluster.run("clone default staging")
+        exported = await cluster.run("export -")
+        assert "namespace: staging" in exported and preview not in exported
         await cluster.fail(f"get pods -n {preview} --as jo", 5)
         await cluster.run(GRANT)
         await cluster.run("create rolebinding max --clusterrole view --user max")

@@ -1,5 +1,6 @@
 """Tests of what an export for someone else leaves out."""
 
+import base64
 import json
 
 import yaml
@@ -12,9 +13,10 @@ from tests.simulation.procedures.shop import deploy
 
 async def test_export_for_someone_else_omits_our_credentials_and_temporary_pods(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
-        for name in ("keys", "login", "bucket -n kube-system", "chart -n kube-system"):
+        for name in ("keys", "login", "forgotten", "bucket -n kube-system", "chart -n kube-system"):
             await cluster.run(f"create secret generic {name} --from-literal password=1")
-        await cluster.run(deploy(cluster, "one", "--env-from keys"))
+        for value in ("replaced", "present"):
+            await cluster.run(deploy(cluster, "one", f"--env-from keys -e KEY={value}"))
         await cluster.run("create deployment chart -n kube-system --image registry.test/shop:one -- serve")
         await cluster.run("set env deploy/chart -n kube-system --from secret/chart")
         await cluster.run(f"create secret generic chat --type {channels.SECRET_TYPE} --from-literal url=x")
@@ -28,12 +30,16 @@ async def test_export_for_someone_else_omits_our_credentials_and_temporary_pods(
 
         async def exported(arguments):
             await cluster.run(f"export {arguments} {tmp_path}/out.yaml")
-            documents = yaml.safe_load_all((tmp_path / "out.yaml").read_text())
-            return {each["metadata"]["name"] for each in documents if each["kind"] in ("Secret", "Pod")}
+            documents = list(yaml.safe_load_all((tmp_path / "out.yaml").read_text()))
+            values = [each for each in documents if "-env-values-" in each["metadata"]["name"]]
+            texts = (base64.b64decode(text) for each in values for text in each["data"].values())
+            assert sorted(texts) == [b"one", b"present"]
+            others = (each for each in documents if each not in values)
+            return {each["metadata"]["name"] for each in others if each["kind"] in ("Secret", "Pod")}
 
         shop = {"keys", "shop-digest-key"}
         everything, theirs = await exported(""), await exported("--for-kubernetes")
         assert theirs == {*shop, "chart", "mine"}
-        assert everything - theirs == {"login", "bucket", "chat"}
+        assert everything - theirs == {"login", "forgotten", "bucket", "chat"}
         assert await exported("--for-kubernetes -n default") == {*shop, "mine"}
         assert await exported("app/shop") == shop

@@ -16,13 +16,13 @@ import click
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.cli.data.exports.application_export import application_objects
-from orchestr8.cli.data.exports.own_credentials import without_own_credentials
+from orchestr8.cli.data.exports.omissions import without_own_credentials, without_replaced_values
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, read_application
 from orchestr8.cli.options.arguments import defaults_to_all_namespaces
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
-from orchestr8.cli.transport.cluster import Cluster, ResourceRef
+from orchestr8.cli.transport.cluster import CLONES_PATH, Cluster, ResourceRef
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
 from orchestr8.manifests import export as portable
@@ -88,6 +88,7 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
             printing.print_warnings(
                 ["the export does not follow the branch: run `orchestr8 deploy URL` after the import"]
             )
+    manifests = without_replaced_values(manifests)
     if app is not None or for_kubernetes:
         manifests = without_own_credentials(cluster, manifests)
     manifests.sort(key=_sort_key)
@@ -120,9 +121,14 @@ def _documents(cluster: Cluster, namespace: str | None, no_secrets: bool) -> Ite
             resources.setdefault((resource.group, resource.plural), resource)
     if namespace is not None:
         yield cluster.api.get(cluster.find("namespaces").path(name=namespace))
+    copies = cluster.api.get(CLONES_PATH)["items"] if namespace is None else ()
+    temporary = {each["name"] for each in copies if each.get("preview") or each.get("rehearsal")}
     for resource in resources.values():
+        field = "name" if resource.plural == "namespaces" else "namespace"
         try:
-            yield from cluster.list(resource, namespace)
+            yield from (
+                each for each in cluster.list(resource, namespace) if each["metadata"].get(field) not in temporary
+            )
         except Forbidden as error:
             if namespace is None:
                 raise Forbidden(

@@ -26,7 +26,7 @@ from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.problem_list import print_reported_problems
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster
+from orchestr8.cli.transport.cluster import CLONES_PATH, Cluster
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
@@ -61,7 +61,7 @@ def wait_until_serving(cluster: Cluster) -> None:
             try:
                 if now - started_at >= _ABSENT_SECONDS:
                     _replace_pods_of_absent_nodes(cluster)
-                copies |= {each["name"]: each for each in cluster.api.get("/orchestr8/v1/clones")["items"]}
+                copies |= {each["name"]: each for each in cluster.api.get(CLONES_PATH)["items"]}
                 production = _active_namespaces(cluster) - copies.keys()
                 delays = [*_data_delays(cluster, production), *_image_delays(cluster, copies)]
                 delays += _workload_delays(cluster, production)
