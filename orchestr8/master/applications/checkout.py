@@ -41,6 +41,7 @@ from orchestr8.master.builds.ownership import usable_images
 from orchestr8.master.builds.permission import check_may_build, check_untrusted_build, naming_key
 from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.sources import record
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.sources.followed import check_same_kind, served_hosts
 from orchestr8.master.sources.git import ServerFailure, fetched_commit
@@ -85,7 +86,9 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
         await _read_secret(session, checkout, checkout.spec.secret) if checkout.spec.secret else {}
     )
     secrets = await _read_build_secrets(session, checkout)
-    guard = guard_for(deps, run.requester, (deps.cluster_cidr, deps.service_cidr))
+    source = record.read(session.view, record.key_of(checkout.secrets_namespace, session.name))
+    is_approved = source is not None and source.is_url_approved and source.spec.url == checkout.spec.url
+    guard = guard_for(deps, run.requester, (deps.cluster_cidr, deps.service_cidr), is_url_approved=is_approved)
     run.progress.step(f"fetching commit {checkout.commit[:7]}")
     async with fetched_commit(checkout.spec, credentials, guard, checkout.commit) as (directory, commit, subject):
         cause = f"{commit[:7]} {subject}"[:CHANGE_CAUSE_CHARS]

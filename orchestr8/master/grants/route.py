@@ -91,7 +91,8 @@ def _level_step(view: View, name: str, *, is_developer: bool) -> TransactionStep
     if conflicts := list(islice(baseline_conflicts(view, name), _NAMED_MAX)):
         raise Conflict(
             f"this role needs the Pod Security level baseline in namespace {name}, which would refuse these objects: "
-            f"{'; '.join(conflicts)}. Change them, or use separate namespaces; or, {trusting}"
+            f"{'; '.join(conflicts)}. Change them (a Compose project copies its files if you deploy it from another "
+            f"computer), or use separate namespaces; or, {trusting}"
         )
     if is_developer and (account := find_powerful_account(view, name)):
         raise Conflict(

@@ -34,11 +34,9 @@ def check_pushed_uses(
     wanted.update(_foreign_objects(view, namespace, project, conversion, live))
     if checkout.is_chosen or not (refused := sorted(wanted - {*allowed})):
         return
-    url, entries = shlex.quote(checkout.spec.url), " --allow ".join(map(shlex.quote, (*allowed, *refused)))
-    deploy = (
-        f"orchestr8 deploy {shlex.quote(url)} --name {shlex.quote(name)} -n {checkout.secrets_namespace} --allow "
-        f"{shlex.quote(entries)}"
-    )
+    options = " ".join(f"--allow {shlex.quote(each)}" for each in (*allowed, *refused))
+    url, where = checkout.spec.url, f"-n {checkout.secrets_namespace}"
+    deploy = f"orchestr8 deploy {shlex.quote(url)} --name {shlex.quote(name)} {where} {options}"
     if namespace == checkout.secrets_namespace:  # a preview must not repeat production's commit
         deploy += " --again"
     # The source's status and its alert show only the message, so the command is not a hint.

@@ -35,10 +35,16 @@ class AccessLost(SourceFailure):
     """The source's owner was revoked or deleted, which stops the source for good."""
 
 
-def guard_for(deps: ApiDeps, user: Identity, ranges: Sequence[str]) -> AddressGuard | None:
-    """Return the restriction on the addresses that git may connect to for a user."""
+def guard_for(
+    deps: ApiDeps, user: Identity, ranges: Sequence[str], *, is_url_approved: bool = False
+) -> AddressGuard | None:
+    """Return the restriction on the addresses that git may connect to for a user.
+
+    A team's git server may run on the cluster. Its developers can then deploy the URL that an administrator has chosen.
+    """
     view = deps.store.view()
-    return None if authorization.is_admin(user, view) else cluster_guard(view, deps.masters.host_names(), ranges)
+    is_trusted = is_url_approved or authorization.is_admin(user, view)
+    return None if is_trusted else cluster_guard(view, deps.masters.host_names(), ranges)
 
 
 class SourceReader:
@@ -60,7 +66,7 @@ class SourceReader:
         """Raises SourceFailure. Nothing is fetched or parsed for an owner who could no longer add the source."""
         async with self._lock:
             self._authorize()
-            spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
+            spec, guard = self.source.spec, self._guard()
             credentials, context = await self._login(), await self._context()
             commit = await self._read_commit(spec, credentials, self._reusable_commit(context), guard, context)
             self._cached = context, commit
@@ -70,12 +76,12 @@ class SourceReader:
     async def newest_object_id(self) -> str:
         """Return what the branch points to, without fetching it. Raises SourceFailure."""
         self._authorize()
-        spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
+        spec, guard = self.source.spec, self._guard()
         return await git.newest_object_id(spec, await self._login(), guard)
 
     async def matching_branches(self, patterns: Sequence[str]) -> dict[str, str]:
         """Return the commits of the other branches that match. Raises SourceFailure."""
-        spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
+        spec, guard = self.source.spec, self._guard()
         return await git.matching_branches(spec, await self._login(), guard, patterns)
 
     async def newest_keys(self) -> set[Key]:
@@ -154,6 +160,9 @@ class SourceReader:
             api_versions=tuple(sorted(versions)),
             age_keys=keys.decode(errors="replace"),
         )
+
+    def _guard(self) -> AddressGuard | None:
+        return guard_for(self._deps, self._owner, self._ranges, is_url_approved=self.source.is_url_approved)
 
     async def _login(self) -> dict[str, bytes]:
         protected = read_protected_login(self._deps.store.view(), self.source.namespace, self.source.spec)

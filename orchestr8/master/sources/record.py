@@ -188,7 +188,10 @@ class FollowedApplication(msgspec.Struct, frozen=True, kw_only=True, rename="cam
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A git source. ``id`` changes when the source is replaced. ``requested`` counts sync requests."""
+    """A git source. ``id`` changes when the source is replaced. ``requested`` counts sync requests.
+
+    ``is_url_approved`` means that an administrator has chosen the URL, which the present owner has kept.
+    """
 
     namespace: str
     name: str
@@ -199,6 +202,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     requested: int = 0
     status: SourceStatus = SourceStatus()
     application: FollowedApplication | None = None
+    is_url_approved: bool = False
 
     @property
     def key(self) -> Key:

@@ -26,7 +26,7 @@ from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, Not
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.access.public_host import public_url
-from orchestr8.master.apiserver.authorization import check, is_allowed
+from orchestr8.master.apiserver.authorization import check, is_admin, is_allowed
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -137,6 +137,7 @@ async def store_source(
             requested=1,
             status=SourceStatus(objects=old.objects, jobs=old.jobs, tools=old.tools),
             application=application,
+            is_url_approved=bool(application) and before is not None and _has_approved(view, before, spec.url),
         )
 
     source = await _change(deps, namespace, name, added)
@@ -154,6 +155,10 @@ async def restore_source(deps: FeatureDeps, user: Identity, source: Source) -> N
         return before or source
 
     await _change(deps, source.namespace, source.name, restored)
+
+
+def _has_approved(view: View, source: Source, url: str) -> bool:
+    return source.spec.url == url and (source.is_url_approved or is_admin(source.owner.identity, view))
 
 
 def _check_may_store(view: View, user: Identity, namespace: str, spec: SourceSpec, *, is_new: bool) -> None:

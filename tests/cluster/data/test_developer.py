@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.api import until
+from tests.cluster.api import NODES, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import database_images
 from tests.cluster.data.databases import Databases
@@ -52,6 +52,17 @@ def jo(cluster: Cluster, space: Space) -> Iterator[Developer]:
             cluster.api.request("DELETE", f"{_IMAGES}/{image['metadata']['name']}")
 
 
+@pytest.fixture
+def git_on_a_host(cluster: Cluster) -> Iterator[None]:
+    """Give the git server's address to a node. Only a URL that an administrator has chosen may lead there."""
+    cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "git"}})
+    status = {"status": {"addresses": [{"type": "ExternalIP", "address": "10.77.0.1"}]}}
+    cluster.api.request("PATCH", f"{NODES}/git/status", status, media_type="application/merge-patch+json")
+    yield
+    cluster.api.request("DELETE", f"{NODES}/git")
+
+
+@pytest.mark.usefixtures("git_on_a_host")
 @pytest.mark.cannot("read the owner's git login")
 @pytest.mark.cannot("send it to another repository")
 @pytest.mark.cannot("reach the hosts from a preview")
@@ -95,6 +106,8 @@ def test_developer_uses_the_owners_login_without_seeing_it(
         other = repository.url.replace("shop.git", "own.git")
         for line in (f"deploy {other} --name shop", f"source add {other}"):
             assert "is not allowed for" in jo(f"{line} --secret login", fails=True)
+        assert "only an administrator's source" in jo(f"deploy {other} --name own", fails=True)
+        owner.run("source", "remove", "own")
         assert not any("own.git" in each for each in repository.requests)
 
         host = json.dumps({"spec": {"hostPID": True}})

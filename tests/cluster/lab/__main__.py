@@ -47,7 +47,10 @@ def main(arguments: list[str]) -> int:
 def _init_pid(lab_id: str, host: str) -> int:
     """Return the outside pid of the host's init process."""
     for pid in sorted(cgroups.processes(lab_id, host)):
-        status = Path(f"/proc/{pid}/status").read_text()
+        try:
+            status = Path(f"/proc/{pid}/status").read_text()
+        except (FileNotFoundError, ProcessLookupError):  # it has ended since it was listed
+            continue
         (numbers,) = (line.split()[1:] for line in status.splitlines() if line.startswith("NSpid:"))
         if numbers[1:] == ["1"]:  # the init of a container is one level deeper
             return pid

@@ -59,7 +59,7 @@ async def test_a_push_gets_no_neighbours_data_and_no_new_port(tmp_path, autojump
         assert not (await push(CRASH, own)).changed_nothing
         assert (await push(rest=own)).phase == "Succeeded", "the project has created that database"
 
-        await refusal(secrets=["mail"], rest={"secrets": external})
+        await refusal(secrets=["mail"], ports=["8080:80", "8099:80"], rest={"secrets": external})
         printed = await cluster.fail(f"deploy {url} -n default -e A=1 --again", 4)
         await cluster.run(re.search(r"orchestr8 (deploy https\S+ .* --again)", printed)[1])
         assert cluster.pods("web")[0].spec.volumes[0].secret.secret_name == "mail"
