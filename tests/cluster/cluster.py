@@ -11,6 +11,7 @@ If the block raises an exception, the tail of every log is printed.
 from __future__ import annotations
 
 import re
+import shlex
 import signal
 import socket
 import subprocess
@@ -119,7 +120,7 @@ class Cluster:
 
     def join_and_start(self, name: str, line: str) -> None:
         """Run a join command with --foreground, so that the same process then runs the role."""
-        _, address, token, *options = _JOIN_LINE.findall(line)[0].split()
+        _, address, token, *options = shlex.split(_JOIN_LINE.findall(line)[0])
         self.lab[name].write("/root/join-token", token, 0o600)
         role = "master" if "--master" in options else "worker"
         self._start(name, role, ["join", address, "--token-file=/root/join-token", "--foreground", *options])
@@ -232,7 +233,7 @@ class Cluster:
     # -- internals ----------------------------------------------------------------------------------
 
     def _join(self, host: Host, line: str) -> None:
-        host.run([*self._program(host.name), *line.split()])
+        host.run([*self._program(host.name), *shlex.split(line)])
 
     def _wait_listening(self, master: Host) -> None:
         process = self.processes[f"{master.name}-master"]

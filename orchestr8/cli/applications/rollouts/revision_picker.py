@@ -56,10 +56,7 @@ def choose_revision(item: ResourceRef, listing: Row, *, asks: bool) -> int:
     if not (asks and offered) or (suggested is None and not has_terminal()):
         return 0
     if not has_terminal():
-        command = (
-            f"orchestr8 rollout undo {shlex.quote(item.text)} -n {item.namespace} --to-revision "
-            f"{shlex.quote(suggested)}"
-        )
+        command = f"orchestr8 rollout undo {shlex.quote(item.text)} -n {item.namespace} --to-revision {suggested:d}"
         raise Failure("nothing was changed because no revision was specified", command, exit_code=2)
     default = None if suggested is None else str(suggested)
     return int(click.prompt("\nRevision", type=click.Choice(offered), default=default, show_choices=False))

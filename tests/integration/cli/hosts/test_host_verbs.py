@@ -28,7 +28,7 @@ def test_ipv6_address_is_bracketed_when_a_port_follows(tmp_path):
     assert bare.exit_code != 0 and "write an IPv6 address in brackets, [fd00::11]:7443" in bare.output
     output = ok(*init, "--member", "m2=[fd00::2]:7443", home=tmp_path).output
     assert config.load_master(file).members == {"m1": "[fd00::1]:7443", "m2": "[fd00::2]:7443"}
-    assert "orchestr8 join [fd00::1]:7443 o8." in output
+    assert "orchestr8 join '[fd00::1]:7443' o8." in output  # zsh would expand the brackets
     servers = yaml.safe_load((tmp_path / ".kube" / "config").read_text())["clusters"][0]["cluster"]["extensions"]
     assert "https://[fd00::1]:6443" in servers[0]["extension"]["servers"]
 

@@ -78,7 +78,7 @@ async def test_only_non_default_values_are_stored(there: Api) -> None:
     assert (await there.request("PUT", ONE, shown))["spec"]["nodes"]["containerLogMaxFiles"] == 10
     assert stored(there).spec.nodes.container_log_max_files is None
     assert stored(there).spec.nodes.eviction_hard == {"pid.available": "7"}
-    assert (await there.request("GET", ONE))["status"]["network"]["mode"] == "direct"
+    assert (await there.request("GET", ONE))["status"]["network"]["mode"] == "wireguard"
 
 
 async def test_explicit_pressure_transition_period_is_stored(there: Api) -> None:
@@ -107,7 +107,7 @@ async def test_delete_resets_settings_except_immutable_fields(there: Api) -> Non
     after = await there.request("GET", ONE)
     assert after["metadata"]["uid"] not in ("", before["metadata"]["uid"])  # lets clients detect the deletion
     assert after["spec"] == with_defaults({"spec": {"network": ranges}})["spec"]
-    assert after["status"]["network"]["mode"] == "direct"
+    assert after["status"]["network"]["mode"] == "wireguard"
 
 
 async def test_create_succeeds_only_while_settings_are_unmodified(there: Api) -> None:
