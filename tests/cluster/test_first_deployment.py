@@ -148,7 +148,7 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     fresh.cli("set", "image", "deploy/web", f"web={REGISTRY}/web:theirs")
     button(panel, "Update").click()
     expect(panel).to_contain_text("changed since the preview")
-    expect(panel.locator(".removed")).to_contain_text("web:theirs")
+    expect(panel.locator(".removed", has_text="image:")).to_contain_text("web:theirs")
     button(panel, "Update").click()
     _expect_site(fresh, panel, "shop.test", "web:1")
     assert fresh.cli("exec", "deploy/web", "--", "sh", "-c", "ls /data && echo $MODE") == "a=b c\n"

@@ -25,6 +25,7 @@ from orchestr8.util.async_programs import in_background
 from orchestr8.util.log_excerpt import EXCERPT_LINES
 
 _CRASH_POLL_SECONDS = 0.5
+_CRASH_REPORT_SECONDS = 15.0
 
 
 class WriteSiteEarly(ReleaseStep):
@@ -119,21 +120,31 @@ async def _failing_on_crash(release: ReleaseContext) -> AsyncIterator[None]:
     """The proxies hold requests while no pod is ready, so the check would notice a crash only after a minute."""
     session, state, crashes = release.session, release.state, list[Problem]()
 
-    async def watch() -> None:
-        while state.main_key in state.restarted and not crashes:
-            await trio.sleep(_CRASH_POLL_SECONDS)
-            view = session.view
-            main = find_workload(view, session.namespace, state.main_key)
-            pods = newest_pods(view, main) if main else []
-            if not any(each.is_ready for each in pods):
-                problems = (pod_problem(view, each, session.deps.clock.now()) for each in pods[:1])
-                crashes.extend(each for each in problems if each and each.log)
-        if crashes:
+    def is_waiting() -> bool:
+        """Record a crash. Return whether the new pods exist, but none is ready."""
+        view = session.view
+        main = find_workload(view, session.namespace, state.main_key) if state.main_key in state.restarted else None
+        pods = newest_pods(view, main) if main else []
+        if not pods or any(each.is_ready for each in pods):
+            return False
+        problem = pod_problem(view, pods[0], session.deps.clock.now())
+        if problem and problem.log:
+            crashes.append(problem)
             scope.cancel()
+        return True
+
+    async def watch() -> None:
+        while True:
+            await trio.sleep(_CRASH_POLL_SECONDS)
+            is_waiting()
 
     with trio.CancelScope() as scope:
         async with in_background(watch):
             yield
+        # Without a ready pod, the proxies fall back to one that is terminating, so the old version may have answered.
+        deadline = trio.current_time() + _CRASH_REPORT_SECONDS
+        while is_waiting() and trio.current_time() < deadline:
+            await session.pause(f"{state.main} is no longer ready", _CRASH_POLL_SECONDS)
     for crash in crashes:
         if log := crash.log:
             title = f"Last log lines of {log.pod}:"

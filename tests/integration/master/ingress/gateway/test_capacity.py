@@ -12,7 +12,7 @@ from orchestr8.master.status.problems.proxies import ingress_problems
 from tests.support.ingress.gateway.lab import POOL
 from tests.support.ingress.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 
-ROOM_BYTES = 44_100 + len(SUPERVISOR)  # about 12,000 bytes of this are left for routes
+ROOM_BYTES = 47_000 + len(SUPERVISOR)  # about 12,000 bytes of this are left for routes
 
 
 @pytest.fixture(autouse=True)
