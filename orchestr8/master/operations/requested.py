@@ -28,6 +28,7 @@ from orchestr8.api.operation import (
     FAILED,
     NOTE,
     PENDING,
+    RELEASE,
     RUNNING,
     STORED_KIND,
     SUCCEEDED,
@@ -54,6 +55,7 @@ from orchestr8.master.access.operation_requests import (
     ACTING_UNDO,
     is_sealed,
     operation_permission,
+    operations_in,
     unfinished_requests,
 )
 from orchestr8.master.apiserver.authorization import is_allowed
@@ -144,7 +146,7 @@ class OperationRun:
         self.is_resumed = operation.status.phase != PENDING
         self._job = job
         self._arbiter = arbiter
-        self._awaited_uid = ""
+        self.awaited_uids: list[str] = []
         self._writing = trio.Lock()
         self._output = operation.status.output
 
@@ -194,8 +196,9 @@ class OperationRun:
         if blocker is None:
             return ""
         subject, advice = _describe_blocker(self, blocker)
-        if blocker.demand.meta.uid != self._awaited_uid:
-            self._awaited_uid, use = blocker.demand.meta.uid, blocker.use
+        if blocker.demand.meta.uid not in self.awaited_uids:
+            self.awaited_uids.append(blocker.demand.meta.uid)
+            use = blocker.use
             self.print(NOTE, f"Waiting for {subject}, because of {use.kind.lower()}/{use.name}.{advice}")
         self.progress.step(step := f"waiting for {subject}")
         return step
@@ -303,11 +306,13 @@ async def _advance(
 
 async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
     """Wait for conflicting operations, and then briefly for the Deployments that they may have restarted."""
-    has_waited = False
-    while run.operation.status.uses is None and await run.try_acquire():
-        has_waited = True
+    while run.operation.status.uses is None and await run.try_acquire():  # noqa: ASYNC110 - polls the arbiter
         await trio.sleep(POLL_SECONDS)
-    uses = kind.declare(run.deps.store.view(), run.operation)
+    view = run.deps.store.view()
+    # A release that has failed has already given up on its pods, and this operation may be their repair.
+    releases = (each for each in operations_in(view, run.operation.namespace) if each.spec.type == RELEASE)
+    failed = {each.obj.metadata.uid for each in releases if each.status.phase in (FAILED, CANCELLED)}
+    has_waited, uses = not failed.issuperset(run.awaited_uids), kind.declare(view, run.operation)
     awaited = [each.name for each in uses if each.kind == "Deployment" and (has_waited or each.must_be_ready)]
     await wait_for_starting(run, awaited)
 

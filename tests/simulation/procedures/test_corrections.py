@@ -106,6 +106,21 @@ async def test_correction_replaces_a_failing_release(tmp_path, autojump_clock, e
         assert cluster.pods("blog-") == neighbour
 
 
+@pytest.mark.parametrize("fault", ["loopback", "port", "crash"])
+async def test_correction_of_a_first_release_does_not_wait_for_its_broken_pod(tmp_path, autojump_clock, fault):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        listen(cluster, *[3000] * (fault == "port"), loopback=[8000] * (fault == "loopback"))
+        image = {"script": "exit 3"} if fault == "crash" else {}
+        first = cluster.start(deploy(cluster, "v1", "--port 8000", **image))
+        await trio.sleep(5)
+        second = cluster.start(deploy(cluster, "v2", "--port 8080"))
+        assert (await first.result()).exit_code
+        listen(cluster, 8080)
+        started, result = trio.current_time(), await second.result()
+        assert result.exit_code == 0 and "Waiting for operation" in result.output, result.output
+        assert trio.current_time() - started < 15
+
+
 async def test_correction_waits_for_the_release_command_but_not_for_a_silent_pod(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         listen(cluster)
