@@ -46,12 +46,7 @@ local PATH_BYTES_MAX, PAGES_PER_REPORT = 200, 20
 local pages = {} -- for each site, a list of paths that is also a set
 
 local function may_hold_secret(page)
-    for word in page:gmatch("[%w_-]+") do
-        if is_token(word) then
-            return true
-        end
-    end
-    return not page:find("^/[%w/._~%%+,-]*$")
+    return without_secrets(page) ~= page or not page:find("^/[%w/._~%%+,-]*$")
 end
 
 core.register_action("sample_page", { "http-res" }, function(txn)

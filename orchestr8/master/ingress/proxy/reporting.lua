@@ -31,6 +31,41 @@ local function is_token(word)
     return is_mixed or word:find(("%w"):rep(TOKEN_CHARS)) or word:find(("[%x-]"):rep(TOKEN_CHARS))
 end
 
+-- Reveals the delimiters that are percent-encoded, up to three times over. Padding keeps every position as it was.
+local DELIMITERS = { ["23"] = "?", ["2F"] = "/", ["3A"] = ":", ["3B"] = ";", ["3D"] = "=", ["3F"] = "?", ["40"] = "@" }
+local function with_plain_delimiters(path)
+    return (path:gsub("%%25", "\1\1%%"):gsub("%%25", "\1\1%%"):gsub("%%(%x%x)", function(code)
+        return DELIMITERS[code:upper()] and "\1\1" .. DELIMITERS[code:upper()]
+    end))
+end
+
+-- A path may contain a whole URL, with its login and its query.
+local function without_login_and_query(path)
+    local plain = with_plain_delimiters(path)
+    local last = (plain:find("\1*[?;]") or #plain + 1) - 1
+    local colon, at = plain:find(":", 1, true), plain:match("^.*[^\1]()\1*@")
+    if colon and at and colon < math.min(at, last) then
+        return path:sub(1, colon) .. "*" .. path:sub(at, last)
+    end
+    -- A password with a plain "?" has lost its "@" together with the query. A port has only digits.
+    local password = plain:sub(1, last):match("^.*:\1*/\1*/[^/:]*:()[^/]*$")
+    return password and plain:sub(password, last):find("%D") and path:sub(1, password - 1) .. "*" or path:sub(1, last)
+end
+
+local function without_value(segment)
+    local equals = with_plain_delimiters(segment):find("=", 1, true)
+    return equals and segment:sub(1, equals) .. "*"
+end
+
+local function without_secrets(path)
+    if path:find("[%%:;=?]") then
+        path = without_login_and_query(path):gsub("[^/]+", without_value)
+    end
+    return (path:gsub("[%w_-]+", function(word)
+        return is_token(word) and "*" or word
+    end))
+end
+
 local function close(resource)
     if resource then
         resource:close()

@@ -48,10 +48,8 @@ do
         end
     end
 
-    local function without_secrets(path)
-        path = path:gsub("[?;].*", ""):gsub("[%w_-]+", function(word)
-            return is_token(word) and "*" or word
-        end)
+    local function logged_path(path)
+        path = without_secrets(path)
         return path == "" and "-" or path:gsub("[^!-~]", "."):sub(1, PATH_CHARS)
     end
 
@@ -86,7 +84,7 @@ do
         end
         method = method:gsub("[^%w-]", "_"):sub(1, METHOD_CHARS)
         local text = ("%s %s %d %d %d %d %s %s %s\n"):format(
-            uid, site, tonumber(ended) - duration, duration, status, weight, id, method, without_secrets(path)
+            uid, site, tonumber(ended) - duration, duration, status, weight, id, method, logged_path(path)
         )
         waiting[#waiting + 1], waiting_bytes = text, waiting_bytes + #text
         used_bytes[flow], unwritten[flow] = (used_bytes[flow] or 0) + #text, nil

@@ -167,7 +167,7 @@ def test_only_successful_gets_are_sampled_and_without_their_secrets(tmp_path, ec
     with running_proxy(tmp_path) as proxy:
         file, routes = proxy.traffic.with_name("pages"), _routes(echoes.start("web"), host="pages.lab")
         proxy.serve(msgspec.structs.replace(routes, namespace_uids=(("shop", "first"),)))
-        tokens = (uuid.uuid4(), uuid.uuid4().hex, "aB3dE_fG7hI-jK9lM_nO1pQ", "a;session=1")
+        tokens = (uuid.uuid4(), uuid.uuid4().hex, "aB3dE_fG7hI-jK9lM_nO1pQ", "a;session=1", "a%3Fpassword%3Db")
         for path in ("/crash/page", *(f"/reset/{each}" for each in tokens), "/search?q=secret"):
             proxy.ask(HTTP, "pages.lab", path)
         proxy.ask(HTTP, "pages.lab", "/posted", method="POST")
