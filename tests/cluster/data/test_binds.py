@@ -130,7 +130,7 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
     assert new.run(["ls", "-A", f"{PROJECT}/postgres"]).stdout.split() == ["note", "pg"]
     cluster.repair()
     until("the newer writes are reported", lambda: problems().get("VolumeWritesSuperseded", ""), holds=bool, seconds=90)
-    assert f"outage are in {PROJECT}/postgres" in problems()["VolumeWritesSuperseded"]
+    assert f"outage is in {PROJECT}/postgres" in problems()["VolumeWritesSuperseded"]
 
     new.run(["sh", "-c", f"mv {PROJECT}/postgres {PROJECT}/gone; mkdir {PROJECT}/postgres"])
     cli("rollout restart deploy/db")

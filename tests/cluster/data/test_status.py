@@ -82,7 +82,11 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             (entry,) = (each["entry"] for each in trash if each["entry"]["id"] in problem["cause"])
             assert (problem["reason"], entry["origin"]["reason"]) == ("VolumeWritesSuperseded", "superseded")
             assert entry["id"] in cli("why", "pvc/data")
-            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes", timeout_seconds=180)
+            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:])
+            until("the problem is dismissed", volume_problems, holds=lambda found: not found)
+            assert inside(cluster, here, "db-0", "ls /data").split().count("more") == 0
+            restore = shlex.split(problem["remedy"].rpartition("run: ")[2].replace("OTHER", "data"))
+            cluster.cli(*restore[1:], "--yes", timeout_seconds=180)
             runs(here, "db-0")
             assert inside(cluster, here, "db-0", "cat /data/more") == "late"
             until("the problem is gone", volume_problems, holds=lambda found: not found)

@@ -14,6 +14,11 @@ from orchestr8.problems import Problem
 
 WRITES_SUPERSEDED = "VolumeWritesSuperseded"
 _DAY_SECONDS = 86_400
+# Nothing compares the two copies, and a database may have replayed its archive up to the last commit.
+_UNCERTAIN = (
+    "The claim lacks only those writes, if any, that had reached neither the backup nor a database's archive. The old "
+    "copy lacks all writes since the restore"
+)
 
 
 def returned_nodes(claimed: ClaimedVolume) -> list[str]:
@@ -30,8 +35,8 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
         if (directory := host_directory_of(claimed.volume)) is not None and node != storage.node_of(claimed.volume):
             yield Problem(
                 reason=WRITES_SUPERSEDED,
-                cause=f"node {node} has returned after a backup replaced its data. Unless it lost its disk, the writes "
-                f"between that backup and the outage are in {directory.path}, but they are missing from the claim",
+                cause=f"node {node} has returned after a backup replaced its data. Unless it lost its disk, the data "
+                f"from before the outage is in {directory.path}. {_UNCERTAIN}",
                 hurts=claimed.subject,
                 remedy=f"orchestr8 annotate pv/{quote(meta.name)} {storage.OLD_COPIES}-  # once you have copied what "
                 "you need",
@@ -45,11 +50,11 @@ def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> I
         expiry = "" if items[-1].is_pinned else f", for another {days:.1f} days"
         yield Problem(
             reason=WRITES_SUPERSEDED,
-            cause=f"node {node} has returned with newer data than the backup that replaced it. The writes between that "
-            f"backup and the outage are missing from the claim, and are in the node's trash as {entry.id}{expiry}",
+            cause=f"node {node} has returned with the data from before its outage, which is in its trash as {entry.id}"
+            f"{expiry}. {_UNCERTAIN}",
             hurts=claimed.subject,
-            remedy=f"orchestr8 volume restore {claimed.arguments} --from {quote(entry.id)}  # moves the writes since "
-            "the restore to the trash instead; to compare both, create a claim and restore it there; to keep the "
-            f"present data, run: orchestr8 annotate pv/{quote(meta.name)} {storage.OLD_COPIES}-",
+            remedy=f"orchestr8 annotate pv/{quote(meta.name)} {storage.OLD_COPIES}-  # keeps the present data; if "
+            f"something is missing, first create another claim and run: orchestr8 volume restore OTHER -n "
+            f"{claimed.namespace} --from {quote(entry.id)}",
             lasting=True,
         )

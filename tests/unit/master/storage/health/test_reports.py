@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -16,8 +17,9 @@ from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.listing import state_problems
-from orchestr8.master.storage.health.backups import backup_coverage, claimed_volumes
+from orchestr8.master.storage.health.backups import ClaimedVolume, backup_coverage, claimed_volumes
 from orchestr8.master.storage.health.metrics import write_volume
+from orchestr8.master.storage.health.superseded import superseded_problems
 from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK
 from orchestr8.master.whatif.volumes import lost_volume_notes
 from orchestr8.util.exposition import Exposition
@@ -263,3 +265,14 @@ def test_old_copy_keeps_its_first_reason_until_the_node_has_another_copy():
     volume = storage.with_stale_nodes(storage.with_stale_nodes(volume, frozenset({"w1", "w2"})), frozenset())
     assert storage.old_copy_reasons(volume) == {"w1": "superseded", "w2": "discarded"}
     assert storage.old_copy_reasons(storage.with_stale_nodes(volume, frozenset({"w1"}), "")) == {"w2": "discarded"}
+
+
+def test_a_returned_copy_claims_no_loss_and_its_first_advice_keeps_the_present_data():
+    volume = storage.with_stale_nodes(claimed()[1], frozenset({"w2"}), "superseded")
+    volume = storage.with_stale_nodes(volume, frozenset())
+    entry = SimpleNamespace(id="trash-1", origin=SimpleNamespace(uid=volume.metadata.uid, reason="superseded"))
+    item = SimpleNamespace(node="w2", entry=entry, remaining_seconds=86_400, is_pinned=False)
+    (problem,) = superseded_problems(ClaimedVolume("shop", "data", volume), [item])
+    assert "trash-1, for another 1.0 days" in problem.cause and "only those writes, if any," in problem.cause
+    assert problem.remedy.startswith("orchestr8 annotate pv/")
+    assert problem.remedy.endswith("volume restore OTHER -n shop --from trash-1")
