@@ -61,6 +61,15 @@ class ClosedPort(NamedTuple):
         """Return the open ports that may be the application's own. Earlier versions have ``served`` on some."""
         return [each for each in self.public if each in (*self.exposed, *served) or not _is_side_port(each)]
 
+    def advice(self, served: Collection[int]) -> str:
+        """Return how to make the port and the server agree, or "" if nothing shows that they differ."""
+        if self.port in self.loopback:
+            return "make the server listen on 0.0.0.0, because 127.0.0.1 accepts only connections from its own pod"
+        if not (ports := self.likely_ports(served)):
+            return ""
+        later = f", or add `EXPOSE {self.port}` if that port opens later" * self.is_wrong(served)
+        return f"deploy with --port {' or '.join(map(str, ports))}{later}"
+
     def is_wrong(self, served: Collection[int]) -> bool:
         """A slow starter may open another port first, so a port that the image or an earlier version names stands."""
         if self.port in (*self.exposed, *self.public, *self.loopback):

@@ -45,6 +45,8 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
+from orchestr8.master.controllers.workloads.deployment_status import is_complete
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, used_databases
 from orchestr8.master.state.lost_databases import recreation_command
@@ -52,10 +54,14 @@ from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import is_past_grace_period, workload_problems
 from orchestr8.master.status.problems.owners import top_owner
+from orchestr8.master.status.problems.pod_remedies import scale_up_remedy
+from orchestr8.master.status.problems.pods import is_crash, last_memory_kill
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.problems import Problem, affected_object
 from orchestr8.util.clock import past_time
 
+RECOVERING, AWAITING_CHECK = "Recovering", "AwaitingCheck"  # site_checks.py ends the second
+_CHECK_SECONDS_MAX = 90  # a check that fails is stored sooner
 _START_SECONDS = HOLD_SECONDS_MAX  # for as long as the proxies hold the requests of a pod that is replaced
 _CRASH_SECONDS = 15  # without a readiness probe, a crashing container is ready for a moment after each restart
 _CAUSE_CHARS = 300
@@ -78,6 +84,8 @@ class HealthJudge:
     ) -> None:
         self._members, self._status, self._operations, self._now = members, status, operations, now
         self._view, self._namespace = members.view, members.namespace
+        self._was_unhealthy = status.health in (DOWN, DEGRADED) or status.reason in (RECOVERING, AWAITING_CHECK)
+        self._pods: list[Pod] = []  # those that _pod_findings has seen
 
     def verdict(self) -> Verdict:
         """Return the worst health of all findings. The message names the likeliest cause first, and then its effect."""
@@ -85,7 +93,7 @@ class HealthJudge:
         if counts and not any(wanted for _, wanted in counts):
             return Verdict(STOPPED, STOPPED)
         pods = list(self._pod_findings())
-        if pods and self._status.health not in (DOWN, DEGRADED) and (work := self._planned_work()):
+        if pods and not self._was_unhealthy and (work := self._planned_work()):
             pods = [Verdict(STARTING, "PlannedWork", work)]
         starting = [each for each in pods if each.health == STARTING]
         found = [
@@ -95,10 +103,34 @@ class HealthJudge:
             *self._site_findings(),
         ]
         if not found:
-            return starting[0] if starting else Verdict(HEALTHY, HEALTHY)
+            return starting[0] if starting else self._recovery() or self._healthy()
         cause, worst = found[0], min(found, key=lambda each: each.health != DOWN)
         message = cause.message if worst is cause else f"{cause.message}, and {worst.message}"
         return cause._replace(health=worst.health, message=message)
+
+    def _healthy(self) -> Verdict:
+        kill = last_memory_kill(self._pods)
+        return Verdict(HEALTHY, HEALTHY, kill.description if kill else "")
+
+    def _recovery(self) -> Verdict | None:
+        """The end of a cause does not prove that the site answers, and the repair may still restart the pods."""
+        members, status = self._members, self._status
+        if not self._was_unhealthy:
+            return None
+        if work := self._planned_work():
+            return Verdict(STARTING, RECOVERING, work)
+        if restarting := next(filter(_is_rolling_out, (*members.databases, *members.workloads)), None):
+            return Verdict(STARTING, RECOVERING, f"{title_of(restarting)} is rolling out")
+        is_checked = status.reason in (SITE_DOWN, CERTIFICATE_INVALID)  # only a passed check ends these
+        is_overdue = status.reason == AWAITING_CHECK and self._seconds_since(status.since) >= _CHECK_SECONDS_MAX
+        own = {each.metadata.uid for each in members.labelled(Ingress) if served_hosts(each)}
+        if (
+            is_checked
+            or is_overdue
+            or not any(each.ingress.metadata.uid in own for each in summaries.served(self._view))
+        ):
+            return None
+        return Verdict(STARTING, AWAITING_CHECK, "it is waiting for a check of its site")
 
     def _planned_work(self) -> str:
         members = self._members.boundary.members
@@ -141,6 +173,7 @@ class HealthJudge:
         for each in everything:
             is_main, is_database = each is members.workloads[0], each in members.databases
             (ready, wanted), pods = _pod_counts(each), [] if isinstance(each, Job) else self._pods_of(each)
+            self._pods += pods
             failing = [pod for pod in pods if not pod.is_ready or self._has_just_crashed(pod)]
             ready = min(ready, len(pods) - len(failing)) if failing else ready
             if isinstance(each, Job):
@@ -153,14 +186,17 @@ class HealthJudge:
             if not state:
                 continue
             subject = f"its database {each.metadata.name}" if is_database else title_of(each)
+            reason = DATABASE_UNAVAILABLE if is_database else PODS_UNAVAILABLE
+            health = DOWN if is_main and not ready else DEGRADED
+            if isinstance(each, Deployment) and not wanted and not self._planned_work():
+                yield Verdict(health, reason, f"{subject} is scaled to 0 replicas", scale_up_remedy(each))
+                continue
             problems = workload_problems(self._view, failing, self._now)
             if wanted and not isinstance(each, Job) and self._is_starting(failing, problems):
                 yield Verdict(STARTING, STARTING, f"{subject} {state}")
                 continue
-            health = DOWN if is_main and not ready else DEGRADED
             cause = f": {problems[0].cause.partition('; ')[0][:_CAUSE_CHARS]}" if problems else ""
             remedy = problems[0].remedy if problems else f"orchestr8 why {quote(title_of(each))} -n {self._namespace}"
-            reason = DATABASE_UNAVAILABLE if is_database else PODS_UNAVAILABLE
             yield Verdict(health, reason, f"{subject} {state}{cause}", remedy)
 
     def _pods_of(self, workload: Deployment | DaemonSet) -> list[Pod]:
@@ -175,7 +211,7 @@ class HealthJudge:
             self._seconds_since(each.state.running.started_at) < _CRASH_SECONDS
             for each in pod.status.container_statuses
             if each.restart_count > 1 and each.state and each.state.running
-            if each.last_state and each.last_state.terminated and each.last_state.terminated.exit_code
+            if each.last_state and each.last_state.terminated and is_crash(each.last_state.terminated)
         )
 
     def _is_starting(self, pods: Sequence[Pod], problems: Sequence[Problem]) -> bool:
@@ -184,7 +220,7 @@ class HealthJudge:
         starts = (each.status.start_time or each.metadata.creation_timestamp for each in pods)
         are_new = all(self._seconds_since(each) < _START_SECONDS for each in starts)
         are_fine = not any(each.reason != "Unhealthy" and is_past_grace_period(each, self._now) for each in problems)
-        return self._status.health not in (DOWN, DEGRADED) and is_early and are_new and are_fine
+        return not self._was_unhealthy and is_early and are_new and are_fine
 
     def _seconds_since(self, time: dt.datetime | None) -> float:
         return (self._now - past_time(time, self._now)).total_seconds()
@@ -227,6 +263,14 @@ def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) 
             health = DOWN if each.host == hosts[0] and not each.is_partial else DEGRADED
             remedy = remedies.get(each.reason, f"orchestr8 logs app/{quote(members.name)} {where}")
             yield Verdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
+
+
+def _is_rolling_out(workload: Workload) -> bool:
+    if not isinstance(workload, Deployment) or workload.spec.paused:
+        return False
+    return workload.status.observed_generation != workload.metadata.generation or not is_complete(
+        workload, workload.status
+    )
 
 
 def _pod_counts(workload: Workload) -> tuple[int, int]:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orchestr8.api.application import (
     BACKED_UP,
     DOWN,
+    HEALTHY,
     NO_DATA,
     NOT_BACKED_UP,
     PARTLY_BACKED_UP,
@@ -225,7 +226,8 @@ class ObservedApplication(ApplicationMembers):
             remedy = f"orchestr8 delete app {quote(self.name)} -n {self.namespace}  # or deploy it again"
             return Verdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
         verdict = HealthJudge(self, status, self._operations, now).verdict()
-        return verdict._replace(message=verdict.message or note)
+        notes = (verdict.message, note) if verdict.health == HEALTHY else (verdict.message or note,)
+        return verdict._replace(message="; ".join(filter(None, notes)))
 
     def _urls(self) -> Iterator[str]:
         ports = cluster_settings(self.view).spec.ingress

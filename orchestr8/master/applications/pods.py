@@ -204,12 +204,7 @@ class StartWatch:
         await session.pause(f"{step}: {cause}", is_failing=is_failing and not is_protected)
 
     def _advise(self, closed: ClosedPort | None) -> str:
-        if closed is not None and closed.port in closed.loopback:
-            return "make the server listen on 0.0.0.0, because 127.0.0.1 accepts only connections from its own pod"
-        if closed is None or not (ports := closed.likely_ports(self._served)):
-            return ""
-        later = f", or add `EXPOSE {closed.port}` if that port opens later" * closed.is_wrong(self._served)
-        return f"deploy with --port {' or '.join(map(str, ports))}{later}"
+        return closed.advice(self._served) if closed else ""
 
     def _has_failed_for(self, seconds: float, now: float) -> bool:
         is_rollout = self._workload is not None and self._session.run.is_committed

@@ -5,6 +5,7 @@ One task wakes every few seconds and starts the checks that are due, because wak
 
 from __future__ import annotations
 
+import datetime as dt
 import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -39,7 +40,7 @@ from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.applications.health import served_hosts
+from orchestr8.master.applications.health import AWAITING_CHECK, RECOVERING, served_hosts
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.ingress.site_probe import check_site, serving_proxies
@@ -71,16 +72,17 @@ class _Site(NamedTuple):
     has_outage: bool
     has_tls: bool
     has_run: bool = False
+    awaited_since: dt.datetime | None = None  # while its check decides whether the application has recovered
 
     @property
     def is_judged(self) -> bool:
         """Return False during releases and other planned work."""
-        return self.health in (HEALTHY, DEGRADED, DOWN)
+        return self.health in (HEALTHY, DEGRADED, DOWN) or self.reason == AWAITING_CHECK
 
     @property
     def should_answer(self) -> bool:
         """A release may build or wait for a long time, during which the previous one must still serve."""
-        return self.is_judged or (self.health == RELEASING and self.has_run)
+        return self.is_judged or self.reason == RECOVERING or (self.health == RELEASING and self.has_run)
 
     def failure(self, *, of_requests: bool) -> SiteFailure | None:
         return next((each for each in self.failures if (each.reason == HIGH_ERROR_RATE) == of_requests), None)
@@ -113,7 +115,8 @@ def _find_sites(view: View) -> dict[_SiteKey, _Site]:
                 meta, status = app.obj.metadata, app.status
                 failures = tuple(each for each in status.site_failures if each.host == host)
                 site = _Site(meta.name, meta.uid, status.health, status.reason, failures, has_outage, has_tls)
-                sites[namespace, host] = site._replace(has_run=bool(status.version))
+                awaited_since = status.since if status.reason == AWAITING_CHECK and not number else None
+                sites[namespace, host] = site._replace(has_run=bool(status.version), awaited_since=awaited_since)
             elif has_outage:
                 sites.setdefault((namespace, host), _Site("", "", "", "", (), has_outage, has_tls))
     return sites
@@ -217,6 +220,11 @@ class _SiteChecker:
                 with suppress(Orchestr8Error):  # the next check tries again
                     await end_outage(self._deps, *key)
             await self._store(key, watch)
+            if watch.site.awaited_since:  # also if the wait began during this check
+                watch.checks.due_at = min(watch.checks.due_at, started + _TICK_SECONDS)
+            if site.awaited_since and results and found is None:
+                with suppress(Orchestr8Error):  # the next check tries again
+                    await propose_steps(self._deps, partial(_recovery_step, key[0], site, self._deps.clock.now()))
         watch.is_checking = False
 
     async def _request(self, key: _SiteKey, watch: _Watch) -> dict[str, ProxyResult]:
@@ -263,6 +271,15 @@ def _failure_step(key: _SiteKey, watch: _Watch, view: View) -> TransactionStep |
         return None
     changed = app.with_status(replace(app.status, site_failures=failures))
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
+
+
+def _recovery_step(namespace: str, site: _Site, now: dt.datetime, view: View) -> TransactionStep | None:
+    """A check counts only for the wait during which it began."""
+    app = find_application(view, namespace, site.application)
+    if app is None or (app.status.reason, app.status.since) != (AWAITING_CHECK, site.awaited_since):
+        return None
+    status = replace(app.status, health=HEALTHY, reason=HEALTHY, message="", since=now.replace(microsecond=0))
+    return TransactionStep((unchanged(app.obj),), (put(app.with_status(status).with_readiness(now).obj),))
 
 
 def _may_be_held(view: View, namespace: str) -> bool:

@@ -26,13 +26,17 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.state.application_members import find_application, used_databases
 from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.object_state import is_active
+from orchestr8.master.status.problems.applications import is_health_problem
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
-from orchestr8.master.status.problems.owners import owner_chain
+from orchestr8.master.status.problems.owners import owner_chain, top_owner
+from orchestr8.master.status.problems.pod_remedies import memory_remedy, scale_up_remedy
+from orchestr8.master.status.problems.pods import last_memory_kill
 from orchestr8.master.status.problems.releases import STOPPED_BY_RELEASE, stopped_applications
 from orchestr8.master.status.update_waits import update_waits
 from orchestr8.master.storage.health.deleted_claims import CLAIM_DELETED, CLAIM_TERMINATING
@@ -101,6 +105,9 @@ def explain_application(
     outages = (each for subject, each in stopped.items() if subject in found.subjects)
     problems = worst_first([*outages, *rejected, *current, *map(_without_referral, listed)])
     found.lines += _describe_databases(view, namespace, pods, {each.remedy for each in problems[:_MAX_PROBLEMS]})
+    if (kill := last_memory_kill(pods)) and not any(each.log for each in problems):
+        remedy = memory_remedy(kill.pod, top_owner(view, kill.pod), kill.container)
+        found.lines += [f"The {kill.description}.", f"next:  {remedy}"]
     if len(problems) > _MAX_PROBLEMS:
         found.lines.append(f"Showing {_MAX_PROBLEMS} of {len(problems)} problems.")
     shown, state = by_id(problems[:_MAX_PROBLEMS]), "\n".join(found.lines)
@@ -157,8 +164,8 @@ def _backends(ingress: Ingress) -> list[str]:
 
 
 def _without_referral(problem: Problem) -> Problem:
-    """Replace the advice to run `why`, which the reader has just done."""
-    if not problem.remedy.startswith("orchestr8 why "):
+    """Replace the advice to run `why`, which the reader has just done. An application refers to one of its parts."""
+    if is_health_problem(problem) or not problem.remedy.startswith("orchestr8 why "):
         return problem
     alternative = problem.remedy.partition("  # ")[2]
     return msgspec.structs.replace(problem, remedy=", ".join(filter(None, ("fix the new pods", alternative))))
@@ -201,8 +208,12 @@ def _describe_databases(view: View, namespace: str, pods: Iterable[Pod], advised
                 yield f"The pods use the database {name}, which does not exist. If it was deleted, bring it back:"
                 yield f"next:  {command}"
         elif DATABASE_LABEL in server.metadata.labels and not server.status.ready_replicas:
-            yield f"The pods use the database {name}, which is not ready."
-            yield f"next:  orchestr8 why deploy/{quote(name)} -n {namespace}"
+            is_stopped = not server.spec.replicas and not unfinished_requests(view, namespace)
+            command = scale_up_remedy(server) if is_stopped else f"orchestr8 why deploy/{quote(name)} -n {namespace}"
+            if command not in advised:
+                state = "scaled to 0 replicas" if is_stopped else "not ready"
+                yield f"The pods use the database {name}, which is {state}."
+                yield f"next:  {command}"
 
 
 def _inspect_namespace(namespace: Namespace, found: _Findings) -> None:

@@ -2,6 +2,7 @@
 
 A problem is reported once after it has lasted 30 seconds, and again after it has been resolved for a minute. A problem
 that comes back is flapping. It is reported again, but then stays open until it has been absent for an hour.
+An open problem is also reported again once it has needed another kind of remedy for 30 seconds.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ CLOSE_FLAPPING_AFTER = dt.timedelta(hours=1)
 _FLAPS_WITHIN = dt.timedelta(hours=6)
 # Applies separately to application problems and cluster problems, so that neither crowds out the other.
 _OPEN_MAX = 300
+_ADVICE_MAX, _ADVICE_CHARS = 5, 32  # the first bounds the alerts about a problem that alternates between causes
 _NAME_CHARS = 400  # together with _OPEN_MAX, keeps a record within the size limit of a ConfigMap
 
 
@@ -42,21 +44,33 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
     is_test: bool = False
 
 
-def absence_times(
+def change_times(
     before: Mapping[str, dt.datetime], record: NotificationRecord, problems: Mapping[str, Problem], now: dt.datetime
 ) -> dict[str, dt.datetime]:
-    """Return when each reported problem disappeared. A new leader has no such times, so it restarts the wait."""
-    return {id_: before.get(id_, now) for id_ in record.open if id_ not in problems}
+    """Return when each reported problem disappeared, or changed. A new leader has no such times, so it waits again."""
+    keys = (_change_key(id_, each, problems[id_]) if id_ in problems else id_ for id_, each in record.open.items())
+    return {key: before.get(key, now) for key in keys if key}
+
+
+def _change_key(id_: str, reported: ReportedProblem, problem: Problem) -> str:
+    """Return "" unless the problem needs other advice than the reported one."""
+    has_changed = 0 < len(reported.advice) < _ADVICE_MAX and reported.advice[-1] != _advice(problem)
+    return f"{id_} {_advice(problem)}" if has_changed else ""
+
+
+def _advice(problem: Problem) -> str:
+    """Causes have counters and remedies have pod names, but another command means that the cause is another."""
+    return " ".join(problem.remedy.split()[:2])[:_ADVICE_CHARS]
 
 
 def next_notice(
-    record: NotificationRecord, problems: Mapping[str, Problem], gone_since: Mapping[str, dt.datetime], now: dt.datetime
+    record: NotificationRecord, problems: Mapping[str, Problem], changed_at: Mapping[str, dt.datetime], now: dt.datetime
 ) -> Notice | None:
     """Return the notice that is due, if any. ``problems`` are those that the channel subscribes to, worst first."""
     closed = {
         id_: reported
         for id_, reported in record.open.items()
-        if abs(now - gone_since.get(id_, now)) >= (CLOSE_FLAPPING_AFTER if reported.is_back else CLOSE_AFTER)
+        if abs(now - changed_at.get(id_, now)) >= (CLOSE_FLAPPING_AFTER if reported.is_back else CLOSE_AFTER)
     }
     still_open = [reported for id_, reported in record.open.items() if id_ not in closed]
     per_reason = Counter((_namespace(reported), reported.reason) for reported in still_open)
@@ -64,7 +78,8 @@ def next_notice(
     opened, untold = {}, 0
     for id_, problem in problems.items():
         if id_ in record.open:
-            if problem.severity == FAILURE != record.open[id_].severity:
+            has_changed = abs(now - changed_at.get(_change_key(id_, record.open[id_], problem), now)) >= OPEN_AFTER
+            if has_changed or problem.severity == FAILURE != record.open[id_].severity:
                 opened[id_] = problem
         # A node's clock may be ahead.
         elif problem.since is None or abs(now - problem.since) >= _OPEN_LATER.get(problem.reason, OPEN_AFTER):
@@ -88,12 +103,14 @@ def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime)
     recently_closed = {id_: at for id_, at in record.closed.items() if abs(now - at) < _FLAPS_WITHIN}
     still_open = {id_: reported for id_, reported in record.open.items() if id_ not in notice.closed}
     for id_, problem in notice.opened.items():
+        earlier = still_open[id_].advice if id_ in still_open else ()
         still_open[id_] = ReportedProblem(
             reason=problem.reason[:64],
             hurts=problem.hurts[:_NAME_CHARS],
             severity=problem.severity,
             since=problem.since or now,
             is_back=id_ in recently_closed,
+            advice=(*earlier, _advice(problem))[-_ADVICE_MAX:],
         )
     closed = [(id_, at) for id_, at in recently_closed.items() if id_ not in notice.closed] + [
         (e, now) for e in notice.closed

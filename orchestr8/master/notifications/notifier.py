@@ -49,7 +49,7 @@ class _ChannelState:
     channel: Channel
     settings: Settings
     record: NotificationRecord
-    gone_since: dict[str, dt.datetime] = field(default_factory=dict)
+    changed_at: dict[str, dt.datetime] = field(default_factory=dict)
     sending: trio.CancelScope | None = None
     send_at: float = -float("inf")
     failing_since: dt.datetime | None = None  # of a heartbeat, whose first failures are not recorded
@@ -152,10 +152,10 @@ class Notifier:
 
     def _due_notice(self, state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]) -> Notice | None:
         now, wanted = self._deps.clock.now(), _subscribed_problems(state, problems)
-        state.gone_since = decide.absence_times(state.gone_since, state.record, wanted, now)
+        state.changed_at = decide.change_times(state.changed_at, state.record, wanted, now)
         if state.sending is not None or trio.current_time() < state.send_at:
             return None
-        return decide.next_notice(state.record, wanted, state.gone_since, now)
+        return decide.next_notice(state.record, wanted, state.changed_at, now)
 
     def _is_heartbeat_due(self, state: _ChannelState, problems: Mapping[str | None, Mapping[str, Problem]]) -> bool:
         if reason := heartbeats.pause_reason(_subscribed_problems(state, problems).values(), self._deps.clock.now()):

@@ -27,13 +27,17 @@ _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 
 
 class ReportedProblem(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """A problem that was reported. ``is_back`` means that it had been resolved shortly before."""
+    """A problem that was reported. ``is_back`` means that it had been resolved shortly before.
+
+    ``advice`` has the first words of each remedy that was reported, newest last.
+    """
 
     reason: str
     hurts: str
     severity: Severity
     since: _Time
     is_back: bool = False
+    advice: tuple[str, ...] = ()
 
 
 class ChannelFailure(msgspec.Struct, frozen=True):

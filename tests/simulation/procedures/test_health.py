@@ -165,8 +165,12 @@ async def test_real_requests_that_fail_count_although_the_front_page_answers(tmp
 async def test_a_stopped_or_deleted_database_is_the_cause(tmp_path, autojump_clock):
     async with two_sites(tmp_path) as sites:
         await sites.cluster.run("scale deploy/db --replicas 0")
-        await sites.becomes("Down", "DatabaseUnavailable", "its database db has 0 of 0 pods available, and the site")
-        await sites.cluster.run("scale deploy/db --replicas 1")
+        await sites.becomes("Down", "DatabaseUnavailable", "its database db is scaled to 0 replicas, and the site")
+        command = "scale deploy/db --replicas 1 -n default"
+        for line, count in (("status", 2), ("why app/shop", 1), ("why deploy/shop", 1)):  # the wiki needs it too
+            printed = " ".join((await sites.cluster.attempt(line)).output.split())
+            assert printed.count(command) == count and "fix the new pods" not in printed, printed
+        await sites.cluster.run(command)
         await sites.recovers()
         assert (await sites.cluster.attempt("database delete db --yes")).exit_code == 0
         await sites.becomes("Down", "DatabaseMissing", "its database db does not exist")
@@ -178,6 +182,40 @@ async def test_a_stopped_or_deleted_database_is_the_cause(tmp_path, autojump_clo
         result = await sites.cluster.attempt(command)
         assert result.exit_code == 0, result.output
         await sites.recovers()
+
+
+async def test_ready_returns_only_after_the_restart_and_a_passed_check(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        cluster, sites.respond = sites.cluster, responding("200")  # a front page that needs no database
+        (old,) = cluster.pods("shop-")
+        assert (await cluster.attempt("database delete db --yes")).exit_code == 0
+        await sites.becomes("Degraded", "DatabaseMissing", "its database db does not exist")
+        cluster.start(sites.status().remedy.removeprefix("orchestr8 "))
+        await cluster.run("wait app/shop --for condition=Ready --timeout 120s")
+        (new,) = cluster.pods("shop-")
+        assert new.is_ready and new.metadata.uid != old.metadata.uid
+
+        await cluster.run("scale deploy/db --replicas 0")
+        await sites.becomes("Degraded", "DatabaseUnavailable", "is scaled to 0")
+        await trio.sleep(10)
+        sites.respond = hang
+        await cluster.run("scale deploy/db --replicas 1")
+        await cluster.fail("wait app/shop --for condition=Ready --timeout 120s", TIMED_OUT)
+        await sites.becomes("Down", "SiteDown", "does not respond")
+        sites.respond = None
+        await sites.recovers()
+
+
+async def test_one_out_of_memory_kill_is_mentioned(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        (pod,) = sites.cluster.pods("shop-")
+        container = pod.status.container_statuses[0].container_id.partition("://")[2]
+        sites.owner.world.workers[pod.spec.node_name].runtime.kill(container, oom=True)
+        await trio.sleep(30)
+        await sites.recovers()
+        for line in ("why app/shop", "why deploy/shop", "describe app shop"):
+            printed = " ".join((await sites.cluster.attempt(line)).output.split())
+            assert printed.count(f"pod {pod.metadata.name} ran out of memory at") == 1, printed
 
 
 async def test_a_certificate_for_another_name_or_an_expired_one(tmp_path, autojump_clock):

@@ -12,6 +12,7 @@ import shlex
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import says_disk_is_full
 from orchestr8.limits import MIB
 from orchestr8.problems import subject_of
@@ -72,6 +73,11 @@ def memory_remedy(pod: Pod, workload: str, container: str) -> str:
     doubled = math.ceil(2 * quantity.memory_bytes(limit) / MIB)
     command = _set_command(pod, workload, "resources", f"-c {container} --limits=memory={doubled}Mi")
     return f"{command}  # also raise resources.limits.memory in the manifest"
+
+
+def scale_up_remedy(deployment: Deployment) -> str:
+    meta = deployment.metadata
+    return f"orchestr8 scale deploy/{shlex.quote(meta.name)} --replicas 1 -n {meta.namespace}"
 
 
 def manifest_remedy(workload: str, change: str) -> str:

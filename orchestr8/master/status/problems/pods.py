@@ -7,13 +7,17 @@ from __future__ import annotations
 
 import datetime as dt
 import re
-from collections.abc import Iterator, Sequence
+import signal
+from collections.abc import Iterable, Iterator, Sequence
 from shlex import quote
+from typing import NamedTuple
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.pods.closed_port import ClosedPort
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.master.status.problems.pod_remedies import (
@@ -30,6 +34,8 @@ _CRASH_LOOP = "CrashLoopBackOff"
 _SETTLED_SECONDS = 60  # a container that has run this long is no longer considered to be crashing
 _MOUNT_FAILED = re.compile(r'MountVolume.SetUp failed(?: for (volume "[^"]*") )?:')
 _SLOW_SECONDS = 60  # a pod that takes longer to start, without reporting progress, is a problem
+_UNOBSERVED, _OUT_OF_MEMORY = "Unknown", "OOMKilled"
+_STOP_CODES = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
@@ -44,6 +50,12 @@ _WAITING = {
     "CreateContainerError": ("failed to create the container", False),
     "RunContainerError": ("failed to start the container", False),
 }
+
+
+class MemoryKill(NamedTuple):
+    pod: Pod
+    container: str
+    description: str
 
 
 def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: str = "") -> Problem | None:
@@ -71,6 +83,30 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: st
     if status.phase != "Running":
         return _setup_problem(pod, workload, events, now)
     return _readiness_problem(pod, events) if ready is not None and ready.status != "True" else None
+
+
+def is_crash(ended: ContainerStateTerminated) -> bool:
+    """Return False for a container that went down with its host, in a power cut or by the signals of a shutdown."""
+    ran = ended.finished_at - ended.started_at if ended.finished_at and ended.started_at else dt.timedelta()
+    was_stopped = ended.exit_code in _STOP_CODES and ran.total_seconds() >= limits.RESTART_BACKOFF_RESET_SECONDS
+    return ended.reason == _OUT_OF_MEMORY or not (ended.exit_code == 0 or ended.reason == _UNOBSERVED or was_stopped)
+
+
+def last_memory_kill(pods: Iterable[Pod]) -> MemoryKill | None:
+    """Return the latest out-of-memory kill of a container that runs again."""
+    kills = [
+        (last.finished_at, pod, each.name)
+        for pod in pods
+        for each in _containers(pod)
+        if each.state and each.state.running and each.last_state and (last := each.last_state.terminated)
+        if last.reason == _OUT_OF_MEMORY and last.finished_at
+    ]
+    if not kills:
+        return None
+    at, pod, name = max(kills, key=lambda each: each[0])
+    when = f"{at.astimezone(dt.UTC):%F %T} UTC"
+    description = f"container {name} of pod {pod.metadata.name} ran out of memory at {when}, and was restarted"
+    return MemoryKill(pod, name, description)
 
 
 def _termination_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
@@ -121,7 +157,7 @@ def _container_problem(pod: Pod, workload: str, container: ContainerStatus, now:
         return _new_problem(
             pod, reason, cause, startup_remedy(pod, workload, container.name, reason, message), lasting=lasting
         )
-    if state.running is not None and last is not None and last.exit_code != 0 and container.restart_count > 1:
+    if state.running is not None and last is not None and is_crash(last) and container.restart_count > 1:
         started = state.running.started_at
         if started is not None and (now - started).total_seconds() < _SETTLED_SECONDS:
             return _exit_problem(pod, workload, container, last, _CRASH_LOOP)
@@ -149,10 +185,10 @@ def _exit_problem(
         message = terminated.message or "the runtime gave no reason"
         remedy = manifest_remedy(workload, "fix the command or image")
         return _new_problem(pod, reason, f"container {container} failed to start: {message}", remedy, lasting=lasting)
-    if terminated.reason == "OOMKilled":
+    if terminated.reason == _OUT_OF_MEMORY:
         cause, remedy = "ran out of memory (OOMKilled)", memory_remedy(pod, workload, container)
         return _new_problem(pod, reason, f"container {container} {cause}", remedy, lasting=lasting, log=log)
-    if reason == _CRASH_LOOP:
+    if reason == _CRASH_LOOP and terminated.reason != _UNOBSERVED:
         restarts = f"{status.restart_count} restart{'' if status.restart_count == 1 else 's'}"
         summary = f"keeps crashing (exit code {terminated.exit_code}, {restarts})"
     else:
@@ -187,7 +223,10 @@ def _readiness_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
         for event in _newest_first(events):
             if event.reason == "Unhealthy" and (event.involved_object.field_path or "").endswith(about):
                 cause = f"container {container.name} is not ready: {event.message}"
-                return _new_problem(pod, "Unhealthy", cause, f"orchestr8 logs {pod_arguments(pod, container.name)}")
+                closed, logs = ClosedPort.parse(cause), f"orchestr8 logs {pod_arguments(pod, container.name)}"
+                advice = closed.advice(()) if closed else ""
+                remedy = f"{advice}. If it is still starting, see: {logs}" if advice else logs
+                return _new_problem(pod, "Unhealthy", cause, remedy)
     ready = find_condition(pod, "Ready")
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
         cause = (ready.message or "").replace("., ", ", ").removesuffix(".")  # one clause per gate

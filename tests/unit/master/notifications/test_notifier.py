@@ -292,9 +292,7 @@ async def test_a_heartbeat_survives_a_failover_and_stops_without_a_quorum(autoju
     async with world_of(seed=1, masters=3, workers=0, deliver=outside) as world:
         await trio.sleep(MINUTE)
         channel = secret("alive", "default", url="https://example.org/alive", format="heartbeat")
-        await world.stores()[0].propose(
-            Txn("t", (), (Put(Key("Secret", "default", "alive"), codec.encode(channel)),))
-        )
+        await world.stores()[0].propose(Txn("t", (), (Put(Key("Secret", "default", "alive"), codec.encode(channel)),)))
         assert [await calls_after_losing_the_leader() for _ in range(2)] == [2, 0]
 
 
@@ -332,3 +330,21 @@ async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_l
         (last,) = world.masters.keys() - {first, second}
         assert outside.story("/all") == [[f"+{reported['hurts']}"], [f"+master {first}"], [f"+master {last}"]]
         assert outside.got[2][1]["opened"][0]["reason"] == "NoQuorum"
+
+
+async def test_a_problem_is_announced_again_when_it_needs_another_remedy(autojump_clock):
+    async def advising(minutes, remedy):
+        leader.problems = [msgspec.structs.replace(first, cause=f"see {remedy}", remedy=f"orchestr8 {remedy}")]
+        await trio.sleep(minutes * MINUTE)
+        return len(leader.outside.story("/all"))
+
+    async with leading() as leader:
+        await leader.add("all")
+        first = problem("application default/a", since=leader.api.deps.clock.now())
+        assert await advising(2, "volume restore a") == 1
+        await leader.having(0.3)
+        assert await advising(0.3, "why a") == 1
+        assert await advising(1, "scale deploy/a") == 2
+        assert leader.outside.got[-1][1]["opened"][0]["remedy"] == "orchestr8 scale deploy/a"
+        assert await advising(2, "scale deploy/b") == 2
+        assert [await advising(1, each) for each in ("logs", "why") * 3] == [3, 4, 5, 5, 5, 5]

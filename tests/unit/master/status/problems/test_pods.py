@@ -181,3 +181,36 @@ def test_problems_are_grouped_by_workload_and_transient_ones_are_hidden() -> Non
     assert problem.text(NOON).startswith("deployment default/web (3 pods): container web: failed to pull the image")
     assert cluster_problems(store.view(), BEFORE + dt.timedelta(seconds=5)) == []
     assert len(problem_lines([problem] * (PROBLEMS_SHOWN + 5), NOON)) == PROBLEMS_SHOWN + 1
+
+
+@pytest.mark.parametrize(
+    ("code", "reason", "minutes", "is_reported"),
+    [
+        (255, "Unknown", 1, False),
+        (143, "Error", 60, False),
+        (255, "Error", 60, True),
+        (143, "Error", 1, True),
+        (137, "OOMKilled", 60, True),
+    ],
+)
+def test_a_restart_with_the_host_is_no_crash(code, reason, minutes, is_reported):
+    started = NOON - dt.timedelta(minutes=minutes)
+    last = ContainerStateTerminated(exit_code=code, reason=reason, started_at=started, finished_at=NOON)
+    status = ContainerStatus(
+        name="web", state=JUST_RUNNING, last_state=ContainerState(terminated=last), restart_count=2
+    )
+    assert (problem_of(placed(status, phase=RUNS), [], NOON) is not None) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("sockets", "remedy"),
+    [
+        ("127.0.0.1:80", "make the server listen on 0.0.0.0"),
+        ("3000", "deploy with --port 3000"),
+        ("no port", "orchestr8"),
+    ],
+)
+def test_a_closed_port_gets_the_same_advice_as_in_a_release(sockets, remedy):
+    message = f"Startup probe failed: refused; port 80 is closed to other pods, and the container listens on {sockets}"
+    ill = placed(ContainerStatus(name="web", state=RUNNING), phase=RUNS)
+    assert problem_of(ill, [noted("Unhealthy", message, "web")], NOON).remedy.startswith(remedy)
