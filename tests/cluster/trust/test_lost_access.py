@@ -13,7 +13,7 @@ from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.lab.registry import WEB
 from tests.cluster.space import Space
-from tests.cluster.trust.attempts import marker
+from tests.cluster.trust.attempts import encoded, marker
 
 
 @contextmanager
@@ -74,8 +74,9 @@ def test_queued_release_of_a_revoked_user_does_not_deploy(
     with running(cluster, here, "leaver", *deploy(name, marker("reinstated"))):
         wait_for_release(here, "leaver", "waits again", step=f"waiting for operation {blocker}")
     cluster.cli("rollout", "cancel", blocker, "-n", here.name)
-    here.when("Deployment", name, "has the new certificate's version", lambda each: marker("reinstated") in str(each))
-    assert marker("revoked") not in str(here.objects("ReplicaSet"))
+    wait_for_release(here, "leaver", "has succeeded", phase="Succeeded")
+    values = str(here.objects("Secret"))
+    assert encoded(marker("reinstated")) in values and encoded(marker("revoked")) not in values
 
 
 @pytest.mark.cannot("follow an operation after losing the role")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import signal
 from collections.abc import Iterator
 from typing import Any
 
@@ -165,7 +166,7 @@ def test_api_lets_a_node_change_only_itself_and_its_pods(cluster: Cluster, w1: C
 def test_reported_addresses_leave_subnets_for_new_nodes(cluster: Cluster, w1: Caller) -> None:
     own = cluster.api.get(f"{NODES}/w1")["status"]["addresses"]
     claimed = [{"type": "ExternalIP", "address": f"10.70.{number}.9"} for number in range(256)]
-    cluster.stop("w1", "worker")  # it would correct the report
+    cluster.processes["w1-worker"].send_signal(signal.SIGSTOP)  # it would correct the report; the fixture resumes it
     assert w1.ask(f"PATCH {NODES}/w1/status", {"status": {"addresses": own + claimed}})[0] == 200
     cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "late"}})
     try:

@@ -82,7 +82,8 @@ async def test_export_leaves_out_the_objects_of_a_neighbour(tmp_path, autojump_c
         await cluster.run("label secret token orchestr8.io/application=blog")
         await cluster.run(deploy(cluster, "one", "--env-from keys --env-from token"))
         names, warnings = await exported(cluster)
-        assert names == {"Deployment/shop", "Secret/shop-digest-key", "Secret/keys"}
+        (values,) = (each for each in names if each.startswith("Secret/shop-env-values-"))
+        assert names == {"Deployment/shop", "Secret/shop-digest-key", "Secret/keys", values}
         assert "skipped secret/token, which app/shop needs, because it belongs to app/blog" in warnings
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import re
 
 import pytest
@@ -76,7 +77,7 @@ async def test_a_failed_snapshot_stops_a_job(tmp_path, autojump_clock, monkeypat
             "web": {"image": tag, "depends_on": {"migrate": {"condition": "service_completed_successfully"}}},
         }
 
-    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+    monkeypatch.setattr("orchestr8.master.status.update_waits._RETRY_AFTER", dt.timedelta(seconds=100))
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.apply(CLAIM)
         move(cluster, 1)
