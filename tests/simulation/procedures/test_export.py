@@ -13,7 +13,7 @@ from tests.simulation.procedures.shop import deploy
 
 async def test_export_for_someone_else_omits_our_credentials_and_temporary_pods(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
-        for name in ("keys", "login", "forgotten", "bucket -n kube-system", "chart -n kube-system"):
+        for name in ("keys", "login", "bucket -n kube-system", "chart -n kube-system"):
             await cluster.run(f"create secret generic {name} --from-literal password=1")
         for value in ("replaced", "present"):
             await cluster.run(deploy(cluster, "one", f"--env-from keys -e KEY={value}"))
@@ -40,6 +40,6 @@ async def test_export_for_someone_else_omits_our_credentials_and_temporary_pods(
         shop = {"keys", "shop-digest-key"}
         everything, theirs = await exported(""), await exported("--for-kubernetes")
         assert theirs == {*shop, "chart", "mine"}
-        assert everything - theirs == {"login", "forgotten", "bucket", "chat"}
+        assert everything - theirs == {"login", "bucket", "chat"}
         assert await exported("--for-kubernetes -n default") == {*shop, "mine"}
         assert await exported("app/shop") == shop

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import re
 
 import pytest
@@ -94,7 +95,7 @@ async def test_a_project_migrates_and_keeps_its_digests(tmp_path, autojump_clock
 
 @pytest.mark.slow
 async def test_a_digest_is_tried_again_if_its_rehearsal_had_no_room(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+    monkeypatch.setattr("orchestr8.master.status.update_waits._RETRY_AFTER", dt.timedelta(seconds=100))
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         move(cluster, 1)
         await cluster.run(f"deploy --image {TAG} --every 1m")
@@ -108,7 +109,7 @@ async def test_a_digest_is_tried_again_if_its_rehearsal_had_no_room(tmp_path, au
 
 @pytest.mark.slow
 async def test_a_digest_is_tried_again_if_its_pull_failed(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr("orchestr8.master.applications.updates._RETRY_SECONDS", 100)
+    monkeypatch.setattr("orchestr8.master.status.update_waits._RETRY_AFTER", dt.timedelta(seconds=100))
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         move(cluster, 1)
         await cluster.run(f"deploy --image {TAG} --every 1m")

@@ -14,7 +14,6 @@ from orchestr8.compose.objects import SERVICE_LABEL
 from orchestr8.manifests.export import built_in_kind
 from orchestr8.manifests.user_fields import Document
 
-_LOGIN_KEYS = {"username", "password", "ca.crt", "ssh-privatekey", "known_hosts"}
 _Name = tuple[str, str]  # a namespace and a name
 
 
@@ -40,19 +39,18 @@ def without_replaced_values(manifests: list[Document]) -> list[Document]:
 
 
 def without_own_credentials(cluster: Cluster, manifests: list[Document]) -> list[Document]:
-    """The keys of a backup target and the login of a removed source can have any name, but no object refers to them."""
+    """The keys of a backup target or a DNS provider can have any name, but no object refers to them."""
     logins, mentioned = set(_git_secrets(cluster)), _mentioned_names(manifests)
 
     def is_own(manifest: Document) -> bool:
         if not _is_secret(manifest):
             return False
         name = _name_of(manifest)
-        may_be_own = name[0] == "kube-system" or manifest.get("data", {}).keys() <= _LOGIN_KEYS
         has_own_type = manifest.get("type", "").startswith("orchestr8.io/")
-        return has_own_type or name in logins or (may_be_own and name not in mentioned)
+        return has_own_type or name in logins or (name[0] == "kube-system" and name not in mentioned)
 
     if omitted := ["/".join(_name_of(each)) for each in manifests if is_own(each)]:
-        click.echo(f"omitted the cluster's own credentials, and unused logins: {', '.join(omitted)}", err=True)
+        click.echo(f"omitted the cluster's own credentials: {', '.join(omitted)}", err=True)
     return [each for each in manifests if not is_own(each)]
 
 
