@@ -25,7 +25,7 @@ npm ci --prefix florist --cache layers/node/npm --no-audit
 rm -r scratch florist/node_modules
 """
 _ENVIRONMENT = ["npm_config_cache=/npm", "npm_config_offline=true", "NEXT_TELEMETRY_DISABLED=1"]
-# Next.js serves the files in public/.
+# Next.js serves the files of its public directory.
 _SECRET_FILES = {
     ".env": ".env file",
     ".git/config": "git configuration",
