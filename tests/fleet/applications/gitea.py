@@ -51,9 +51,9 @@ services:
       - GITEA__database__PASSWD=${{DB_PASSWORD}}
       - GITEA__api__DEFAULT_PAGING_NUM={edition}
     env_file: mail.env
+    configs: [settings]
     volumes:
       - ./gitea:/data
-      - ./settings.ini:/etc/settings.ini:ro
       - /etc/timezone:/etc/timezone:ro
       - /etc/localtime:/etc/localtime:ro
     ports:
@@ -74,6 +74,9 @@ services:
       test: PGPASSWORD=${{DB_PASSWORD}} pg_isready -U gitea
       interval: 5s
       retries: 60
+configs:
+  settings:
+    file: settings.ini
 """
 _ISSUES = f"/api/v1/repos/{USER}/notes/issues"
 
@@ -108,7 +111,7 @@ class Gitea(Application):
         (custom / "robots.txt").write_text("User-agent: *\nDisallow: /\n")
         (self.project / ".env").write_text(f"DB_PASSWORD={marker('Compose variable')}\n")
         (self.project / "mail.env").write_text(f"SMTP_PASSWORD={marker('Compose env_file')}\n")
-        (self.project / "settings.ini").write_text(f"token = {marker('mounted file')}\n")
+        (self.project / "settings.ini").write_text(f"token = {marker('copied file')}\n")
         self.release()
         self.connect()
         form = {
