@@ -27,6 +27,7 @@ _ABOUT_AN_APPLICATION = (
 
 def find_leaks(fleet: Fleet) -> list[str]:
     """Return each kind of secret with the place that shows it."""
+    fleet.viewer_kubeconfig.write_text(fleet.shell("orchestr8 kubeconfig --viewer max", quiet=True))
     secrets = _list_secrets(fleet)
     places = [*_ask_the_api(fleet), *_run_commands(fleet), *_visit(fleet), *_read_images(fleet, secrets)]
     places.append(("alerts", json.dumps([body for _, body in fleet.alerts.got])))

@@ -58,7 +58,6 @@ def deploy(fleet: Fleet) -> None:
 
 def search_for_secrets(fleet: Fleet) -> None:
     """security.md: a viewer reads everything except Secrets."""
-    fleet.viewer_kubeconfig.write_text(fleet.shell("orchestr8 kubeconfig --viewer max", quiet=True))
     leaks = find_leaks(fleet)
     assert not leaks, "\n".join(leaks)
 
