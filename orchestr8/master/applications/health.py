@@ -67,7 +67,7 @@ _CRASH_SECONDS = 15  # without a readiness probe, a crashing container is ready 
 _CAUSE_CHARS = 300
 
 
-class Verdict(NamedTuple):
+class HealthVerdict(NamedTuple):
     """``reason`` is one word, for the Ready condition and the list of problems."""
 
     health: str
@@ -87,14 +87,14 @@ class HealthJudge:
         self._was_unhealthy = status.health in (DOWN, DEGRADED) or status.reason in (RECOVERING, AWAITING_CHECK)
         self._pods: list[Pod] = []  # those that _pod_findings has seen
 
-    def verdict(self) -> Verdict:
+    def verdict(self) -> HealthVerdict:
         """Return the worst health of all findings. The message names the likeliest cause first, and then its effect."""
         counts = [_pod_counts(each) for each in self._members.workloads if not isinstance(each, Job)]
         if counts and not any(wanted for _, wanted in counts):
-            return Verdict(STOPPED, STOPPED)
+            return HealthVerdict(STOPPED, STOPPED)
         pods = list(self._pod_findings())
         if pods and not self._was_unhealthy and (work := self._planned_work()):
-            pods = [Verdict(STARTING, "PlannedWork", work)]
+            pods = [HealthVerdict(STARTING, "PlannedWork", work)]
         starting = [each for each in pods if each.health == STARTING]
         found = [
             *self._data_findings(),
@@ -108,19 +108,19 @@ class HealthJudge:
         message = cause.message if worst is cause else f"{cause.message}, and {worst.message}"
         return cause._replace(health=worst.health, message=message)
 
-    def _healthy(self) -> Verdict:
+    def _healthy(self) -> HealthVerdict:
         kill = last_memory_kill(self._pods)
-        return Verdict(HEALTHY, HEALTHY, kill.description if kill else "")
+        return HealthVerdict(HEALTHY, HEALTHY, kill.description if kill else "")
 
-    def _recovery(self) -> Verdict | None:
+    def _recovery(self) -> HealthVerdict | None:
         """The end of a cause does not prove that the site answers, and the repair may still restart the pods."""
         members, status = self._members, self._status
         if not self._was_unhealthy:
             return None
         if work := self._planned_work():
-            return Verdict(STARTING, RECOVERING, work)
+            return HealthVerdict(STARTING, RECOVERING, work)
         if restarting := next(filter(_is_rolling_out, (*members.databases, *members.workloads)), None):
-            return Verdict(STARTING, RECOVERING, f"{title_of(restarting)} is rolling out")
+            return HealthVerdict(STARTING, RECOVERING, f"{title_of(restarting)} is rolling out")
         is_checked = status.reason in (SITE_DOWN, CERTIFICATE_INVALID)  # only a passed check ends these
         is_overdue = status.reason == AWAITING_CHECK and self._seconds_since(status.since) >= _CHECK_SECONDS_MAX
         own = {each.metadata.uid for each in members.labelled(Ingress) if served_hosts(each)}
@@ -130,7 +130,7 @@ class HealthJudge:
             or not any(each.ingress.metadata.uid in own for each in summaries.served(self._view))
         ):
             return None
-        return Verdict(STARTING, AWAITING_CHECK, "it is waiting for a check of its site")
+        return HealthVerdict(STARTING, AWAITING_CHECK, "it is waiting for a check of its site")
 
     def _planned_work(self) -> str:
         members = self._members.boundary.members
@@ -148,24 +148,24 @@ class HealthJudge:
             if volume := self._view.get(PersistentVolume, "", claim.spec.volume_name or ""):
                 yield claim.metadata.name, volume
 
-    def _data_findings(self) -> Iterator[Verdict]:
+    def _data_findings(self) -> Iterator[HealthVerdict]:
         members, where = self._members, f"-n {self._namespace}"
         templates = (each.spec.template.spec for each in members.workloads)
         for name in used_databases(self._view, self._namespace, templates):
             if self._view.get(Deployment, self._namespace, name) is None:
                 remedy = recreation_command(self._view, self._namespace, name)
-                yield Verdict(DEGRADED, DATABASE_MISSING, f"its database {name} does not exist", remedy)
+                yield HealthVerdict(DEGRADED, DATABASE_MISSING, f"its database {name} does not exist", remedy)
         for name in members.boundary.claims:
             claim = self._view.get(PersistentVolumeClaim, self._namespace, name)
             if claim is None or claim.metadata.deletion_timestamp:
                 remedy = f"orchestr8 revert pvc/{quote(name)} {where}  # keeps the data"
-                yield Verdict(DEGRADED, CLAIM_MISSING, f"its claim {name} was deleted", remedy)
+                yield HealthVerdict(DEGRADED, CLAIM_MISSING, f"its claim {name} was deleted", remedy)
         for name, volume in self._volumes():
             if (request := growth.read_request(volume)) and request.is_full:
                 remedy = f"orchestr8 why pvc/{quote(name)} {where}  # then enlarge the claim, or delete files"
-                yield Verdict(DEGRADED, VOLUME_FULL, f"the volume of claim {name} is full", remedy)
+                yield HealthVerdict(DEGRADED, VOLUME_FULL, f"the volume of claim {name} is full", remedy)
 
-    def _pod_findings(self) -> Iterator[Verdict]:
+    def _pod_findings(self) -> Iterator[HealthVerdict]:
         """Databases come first, because an application often fails without its database."""
         members = self._members
         workers = [each for each in members.followers if isinstance(each, Deployment)]
@@ -189,15 +189,15 @@ class HealthJudge:
             reason = DATABASE_UNAVAILABLE if is_database else PODS_UNAVAILABLE
             health = DOWN if is_main and not ready else DEGRADED
             if isinstance(each, Deployment) and not wanted and not self._planned_work():
-                yield Verdict(health, reason, f"{subject} is scaled to 0 replicas", scale_up_remedy(each))
+                yield HealthVerdict(health, reason, f"{subject} is scaled to 0 replicas", scale_up_remedy(each))
                 continue
             problems = workload_problems(self._view, failing, self._now)
             if wanted and not isinstance(each, Job) and self._is_starting(failing, problems):
-                yield Verdict(STARTING, STARTING, f"{subject} {state}")
+                yield HealthVerdict(STARTING, STARTING, f"{subject} {state}")
                 continue
             cause = f": {problems[0].cause.partition('; ')[0][:_CAUSE_CHARS]}" if problems else ""
             remedy = problems[0].remedy if problems else f"orchestr8 why {quote(title_of(each))} -n {self._namespace}"
-            yield Verdict(health, reason, f"{subject} {state}{cause}", remedy)
+            yield HealthVerdict(health, reason, f"{subject} {state}{cause}", remedy)
 
     def _pods_of(self, workload: Deployment | DaemonSet) -> list[Pod]:
         labels = workload.spec.template.metadata.labels.items()
@@ -225,31 +225,31 @@ class HealthJudge:
     def _seconds_since(self, time: dt.datetime | None) -> float:
         return (self._now - past_time(time, self._now)).total_seconds()
 
-    def _route_findings(self) -> Iterator[Verdict]:
+    def _route_findings(self) -> Iterator[HealthVerdict]:
         owners = read_records(self._view)
         for ingress in self._members.labelled(Ingress):
             hosts, why = served_hosts(ingress), f"orchestr8 why {quote(title_of(ingress))} -n {self._namespace}"
             if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
-                yield Verdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
+                yield HealthVerdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
             for host in hosts:
                 if (owner := owners.get(host)) and owner.namespace != self._namespace and not owner.shared:
                     health = DOWN if host == hosts[0] else DEGRADED
-                    yield Verdict(health, NOT_SERVED, f"{host} belongs to another namespace", why)
+                    yield HealthVerdict(health, NOT_SERVED, f"{host} belongs to another namespace", why)
             for path in (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths):
                 if (service := path.backend.service) and not self._view.get(Service, self._namespace, service.name):
-                    yield Verdict(DOWN, NOT_SERVED, f"service/{service.name} does not exist", why)
+                    yield HealthVerdict(DOWN, NOT_SERVED, f"service/{service.name} does not exist", why)
 
-    def _site_findings(self) -> Iterator[Verdict]:
+    def _site_findings(self) -> Iterator[HealthVerdict]:
         """An outage that an operation has recorded comes first, because it knows the repair."""
         ingresses = self._members.labelled(Ingress)
         hosts = {host for each in ingresses for host in served_hosts(each)}
         for outage in (each for operation in self._operations for each in operation.status.outages):
             if outage.host in hosts:
-                yield Verdict(DOWN, SITE_DOWN, f"{outage.host} is down: {outage.cause}", outage.remedy)
+                yield HealthVerdict(DOWN, SITE_DOWN, f"{outage.host} is down: {outage.cause}", outage.remedy)
         yield from site_verdicts(self._members, self._status.site_failures)
 
 
-def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) -> Iterator[Verdict]:
+def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) -> Iterator[HealthVerdict]:
     """The application is down only if the main name of one of its Ingresses fails entirely."""
     where = f"-n {members.namespace}"
     for ingress in members.labelled(Ingress) if failures else ():
@@ -262,7 +262,7 @@ def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) 
         for each in (each for each in failures if each.host in hosts):
             health = DOWN if each.host == hosts[0] and not each.is_partial else DEGRADED
             remedy = remedies.get(each.reason, f"orchestr8 logs app/{quote(members.name)} {where}")
-            yield Verdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
+            yield HealthVerdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
 
 
 def _is_rolling_out(workload: Workload) -> bool:

@@ -46,7 +46,7 @@ from orchestr8.applications.spec import container_spec, deployed_source, with_br
 from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
-from orchestr8.master.applications.health import HealthJudge, Verdict, served_hosts, site_verdicts, title_of
+from orchestr8.master.applications.health import HealthJudge, HealthVerdict, served_hosts, site_verdicts, title_of
 from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
 from orchestr8.master.state.application_members import ApplicationMembers, find_application
@@ -212,19 +212,19 @@ class ObservedApplication(ApplicationMembers):
                 current = replace(current, phase=FAILED, message=self.source.status.error)
         return replace(app.status, current_release=current, last_good_release=good)
 
-    def _health(self, status: ApplicationStatus, now: dt.datetime) -> Verdict:
+    def _health(self, status: ApplicationStatus, now: dt.datetime) -> HealthVerdict:
         """A failed release that was undone leaves the application healthy, so only the message names it."""
         current, note = status.current_release, self.source.status.error if self.source else ""
         if self.unfinished or (self.awaits_commit and not note):
-            failing = next(site_verdicts(self, status.site_failures), Verdict(RELEASING, RELEASING))
+            failing = next(site_verdicts(self, status.site_failures), HealthVerdict(RELEASING, RELEASING))
             return failing._replace(health=RELEASING)
         if current and current.phase == FAILED:
             note = note or f"the last release failed: {current.message}"
         if not self.workloads and not status.version:  # the release has reported its failure
-            return Verdict(DOWN, "NotReleased", note or "no release has created it")
+            return HealthVerdict(DOWN, "NotReleased", note or "no release has created it")
         if not self.workloads:
             remedy = f"orchestr8 delete app {quote(self.name)} -n {self.namespace}  # or deploy it again"
-            return Verdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
+            return HealthVerdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
         verdict = HealthJudge(self, status, self._operations, now).verdict()
         notes = (verdict.message, note) if verdict.health == HEALTHY else (verdict.message or note,)
         return verdict._replace(message="; ".join(filter(None, notes)))

@@ -34,9 +34,9 @@ def check_pushed_uses(
     wanted.update(_foreign_objects(view, namespace, project, conversion, live))
     if checkout.is_chosen or not (refused := sorted(wanted - {*allowed})):
         return
-    options = " ".join(f"--allow {shlex.quote(each)}" for each in (*allowed, *refused))
+    options = "".join(f" --allow {shlex.quote(each)}" for each in (*allowed, *refused))
     url, where = checkout.spec.url, f"-n {checkout.secrets_namespace}"
-    deploy = f"orchestr8 deploy {shlex.quote(url)} --name {shlex.quote(name)} {where} {options}"
+    deploy = f"orchestr8 deploy {shlex.quote(url)} --name {shlex.quote(name)} {where}" + options
     if namespace == checkout.secrets_namespace:  # a preview must not repeat production's commit
         deploy += " --again"
     # The source's status and its alert show only the message, so the command is not a hint.
