@@ -37,6 +37,12 @@ class NoDisks:
 
     roll_back = delete_snapshot
 
+    async def guard_space(self, policy: Callable[[], Any]) -> None:
+        await trio.sleep_forever()
+
+    def review_space(self) -> None:
+        pass
+
     async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         await trio.lowlevel.checkpoint()
         return []

@@ -17,6 +17,9 @@ import trio
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.worker.agent.host.volumes.base import SpacePolicy, VolumeBounds
+from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
 from tests.releases import fixture_path
@@ -51,6 +54,32 @@ async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[
         nursery.start_soon(DiskKeeper(context).run)
         yield sent
         nursery.cancel_scope.cancel()
+
+
+@contextlib.asynccontextmanager
+async def guarding(volumes: LinuxVolumes, bounds: dict[str, VolumeBounds], kept_bytes: int = 0) -> AsyncIterator[None]:
+    """Run the worker's guard of thin volumes. ``bounds`` may be changed meanwhile."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(volumes.disks.guard_space, lambda: SpacePolicy(dict(bounds), lambda total: kept_bytes))
+        yield
+        nursery.cancel_scope.cancel()
+
+
+@contextlib.contextmanager
+def host_disk(directory: Path, size_bytes: int) -> Iterator[Path]:
+    """Yield a new ext4 of this size, without blocks that are reserved for root."""
+    image, root = directory / "host.img", directory / "host"
+    root.mkdir()
+    with image.open("wb") as file:
+        file.truncate(size_bytes)
+    subprocess.run(["mkfs.ext4", "-q", "-m0", "-Enodiscard", image], check=True)
+    with loop.attached(image, may_discard=True) as device:
+        subprocess.run(["mount", "-onoinit_itable", device, root], check=True)
+    try:
+        yield root
+    finally:
+        unmount_below(root)
+        image.unlink()
 
 
 def unpack_released_volume(root: Path, fs_type: str) -> None:

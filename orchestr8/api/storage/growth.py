@@ -24,6 +24,7 @@ from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT, SPARE_DISK
 
 SPACE_REQUEST = "orchestr8.io/space-request"  # volume annotation: a SpaceRequest
+SIZE_LIMIT = "orchestr8.io/size-limit"  # volume annotation: the size to which its node may grow a thin volume by itself
 REPORTED_VOLUMES_MAX = 100
 _STEP_BYTES = 256 << 20
 
@@ -75,6 +76,12 @@ def allocated_bytes(claim: PersistentVolumeClaim) -> int:
 def round_size(size_bytes: int) -> int:
     """Round up to a size that is easy to read."""
     return -(-size_bytes // _STEP_BYTES) * _STEP_BYTES
+
+
+def size_limit_bytes(volume: PersistentVolume) -> int:
+    """Return the size that a thin volume may have without the masters, or 0 if that is only its capacity."""
+    text = volume.metadata.annotations.get(SIZE_LIMIT, "")
+    return quantity.memory_bytes(text) if quantity.is_valid(text) else 0
 
 
 def read_request(volume: PersistentVolume) -> SpaceRequest | None:

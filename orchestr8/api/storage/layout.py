@@ -16,6 +16,7 @@ RESTIC_FEATURE = "VolumeBackups"  # restic is installed
 WAL_FEATURE = "PointInTimeRecovery"  # the worker can archive and restore WAL, which needs restic
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
+THIN_FEATURE = "ThinVolumes"  # btrfs volumes without replication take the node's space only as they are written
 NOCOW_FEATURE = "NoCowVolumes"  # accompanies DISK_FEATURE, because masters of 0.3.0 check it
 # Annotation of a volume: the nodes, separated by commas, whose copy is not overwritten in place.
 OUTDATED_LAYOUT_ON = "orchestr8.io/outdated-layout-on"

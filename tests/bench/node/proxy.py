@@ -38,7 +38,7 @@ _CONNECTIONS = 32
 _BACKEND = "127.96.0.1"
 _BY_HAND, _BARE = "HAProxy by hand", "bare HAProxy"
 _UNCOUNTED = "ours without counting"
-_COUNTING_LINE = re.compile(r"(?m)^  (description .*|.*txn\.(weight|bucket).*)\n")
+_COUNTING_LINE = re.compile(r"(?m)^  (.*txn\.(weight|bucket).*)\n")
 _UNLOGGED = "ours without the request log"
 _LOGGING_LINE = re.compile(
     r"(?m)^  (no option dontlog-normal|log ring@.*|.*(unique-id|x-orchestr8-check|txn\.(every|kind)).*)\n"

@@ -30,7 +30,7 @@ async def measure(root: Path, size_bytes: int, rounds: int, row_bytes: int) -> N
     files = Path(await volumes.ensure_directory("pv", make=True, layout=layout))
 
     def update() -> int:
-        return min(VolumeSpace.measure(files).free_bytes for _ in database.update())
+        return min(VolumeSpace.of_files(files).free_bytes for _ in database.update())
 
     print("| round | seconds | least free space | snapshots deleted so far |\n|---|---|---|---|")
     with contextlib.closing(FullDatabase(files, size_bytes, row_bytes)) as database:

@@ -19,14 +19,12 @@ from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import NODE_SPACE
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.eviction.thresholds import thresholds
 from orchestr8.worker.agent.host.volumes.base import FreeSpace, VolumeFailed
+from orchestr8.worker.agent.storage.space_policy import kept_bytes
 
 _MIB = 1 << 20
 _HEADROOM_BYTES_MIN, _HEADROOM_BYTES_MAX = 512 * _MIB, 4096 * _MIB
 _FULL_BYTES = 16 * _MIB
-_DISK_MARGIN_BYTES = 1024 * _MIB  # for images and logs, so that growth never causes disk pressure
-_DISK_SIGNALS = ("nodefs.available", "imagefs.available")
 _SAMPLE_SECONDS, _REVIEW_SECONDS, _CALL_SECONDS = 0.25, 5.0, 5.0
 _SAMPLES = 12  # the last three seconds
 _LOOKAHEAD = 2  # the headroom lasts this many times as long as the samples
@@ -53,8 +51,7 @@ def _is_full(space: FreeSpace) -> bool:
 
 def spare_to_report(disk: FreeSpace, settings: NodeSettings, reported_bytes: int | None) -> int:
     """Return how much of the disk volumes may take. It errs on the low side, so that it seldom has to change."""
-    kept = (each.wanted(disk.total_bytes) for each in thresholds(settings) if each.signal in _DISK_SIGNALS)
-    spare_bytes = max(disk.available_bytes - max(kept, default=0) - _DISK_MARGIN_BYTES, 0)
+    spare_bytes = max(disk.available_bytes - kept_bytes(settings, disk.total_bytes), 0)
     if reported_bytes is not None and reported_bytes <= spare_bytes <= reported_bytes * 5 // 4 + 64 * _MIB:
         return reported_bytes
     return spare_bytes * 9 // 10 // _MIB * _MIB

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import errno
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
@@ -141,12 +141,37 @@ class VolumeTrash(Protocol):
 
 
 class FreeSpace(msgspec.Struct, frozen=True):
+    """The total of a volume that ``is_thin`` is its capacity for now, which follows its limit and the node's disk."""
+
     total_bytes: int
     available_bytes: int
+    is_thin: bool = False
+
+
+class VolumeBounds(msgspec.Struct, frozen=True):
+    """The size of a thin volume's file system, and how far the node may grow it by itself. Both include metadata."""
+
+    size_bytes: int
+    limit_bytes: int
+
+
+class SpacePolicy(msgspec.Struct, frozen=True):
+    """``bounds`` is by volume. ``kept_bytes`` returns how much of a disk of a given size volumes must leave free."""
+
+    bounds: Mapping[str, VolumeBounds]
+    kept_bytes: Callable[[int], int]
 
 
 class DiskHost(Protocol):
     """Growth, snapshots and clones. Every method may be repeated safely, and raises VolumeFailed."""
+
+    async def guard_space(self, policy: Callable[[], SpacePolicy]) -> None:
+        """Keep the thin volumes within their bounds and within the node's disk, until cancelled."""
+        ...
+
+    def review_space(self) -> None:
+        """Make ``guard_space`` act at once, because its policy or the volumes have changed."""
+        ...
 
     async def grow(self, request: volume_rpc.GrowRequest) -> None: ...
 

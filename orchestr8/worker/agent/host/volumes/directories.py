@@ -71,6 +71,10 @@ class VolumeDirectories:
         with self._locks_lock:
             return self._locks.setdefault(name, threading.RLock())
 
+    def lock_of(self, generation: Path) -> threading.RLock:
+        """Return the lock that keeps a current or trashed generation where it is."""
+        return self.lock(generation.parent.name) if generation.parent.parent == self.root else self.trash.lock
+
     def exists(self, name: str) -> bool:
         return (self._directory(name) / _DATA).is_symlink()
 

@@ -22,6 +22,7 @@ _MS_BIND, _MS_REC, _MS_SHARED = 0x1000, 0x4000, 1 << 20
 _REMOUNT_UNTRUSTED = 0x20 | 0x2 | 0x4 | 0x100  # MS_REMOUNT, MS_NOSUID, MS_NODEV, MS_NOSYMFOLLOW
 _MNT_DETACH = 2
 _RENAME_EXCHANGE = 2
+_PUNCH_HOLE = 0x1 | 0x2  # FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE
 
 _ESCAPED = re.compile(rb"\\([0-7]{3})")  # proc_pid_mountinfo(5) escapes spaces and similar bytes in octal
 
@@ -140,6 +141,11 @@ def _unescaped(path: bytes) -> bytes:
 def sync(directory: int) -> None:
     """Flush the file system that contains an open directory to disk. Raises OSError."""
     checked(libc.syncfs(directory), "")
+
+
+def punch_hole(descriptor: int, start: int, size_bytes: int) -> None:
+    """Free a range of a file, which then reads as zeros. Raises OSError."""
+    checked(libc.fallocate(descriptor, _PUNCH_HOLE, ctypes.c_int64(start), ctypes.c_int64(size_bytes)), "")
 
 
 def exchange(first: Path, second: Path) -> None:

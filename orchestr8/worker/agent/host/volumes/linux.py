@@ -17,7 +17,14 @@ import trio
 
 from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.host_directory import HostDirectory
-from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, WAL_FEATURE, VolumeLayout
+from orchestr8.api.storage.layout import (
+    BTRFS_FEATURE,
+    RESTIC_FEATURE,
+    THIN_FEATURE,
+    TRASH_FEATURE,
+    WAL_FEATURE,
+    VolumeLayout,
+)
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
@@ -37,7 +44,7 @@ from orchestr8.worker.agent.host.volumes.base import (
     volume_failures,
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in, is_disk
+from orchestr8.worker.agent.host.volumes.disks.disk import FILES, VolumeDisk, disk_features, files_in, is_disk
 from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks, copy_files
 from orchestr8.worker.agent.host.volumes.drbd import status as drbd_status
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
@@ -47,7 +54,7 @@ from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_access, mount_share
 from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
-from orchestr8.worker.agent.host.volumes.space import measure_space
+from orchestr8.worker.agent.host.volumes.space import measure_space, measure_volume
 from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
 
 T = TypeVar("T")
@@ -162,6 +169,7 @@ class LinuxVolumes:
             *([NFS_FEATURE] if can_mount else []),
             *([RESTIC_FEATURE, WAL_FEATURE] if installed_restic() else []),
             *sorted(disk),
+            *([THIN_FEATURE] if BTRFS_FEATURE in disk and not self._has_volume_group else []),
             *([REPLICATION_FEATURE] if disk and self._has_drbd else []),
         )
 
@@ -182,7 +190,10 @@ class LinuxVolumes:
     async def ensure_directory(self, name: str, *, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
         if layout.host_directory is not None:
             await self._check_host_directory(name)
-        return await self._in_thread(self._directories.ensure, name, make, layout)
+        files = await self._in_thread(self._directories.ensure, name, make, layout)
+        if files.endswith(FILES):
+            self.disks.review_space()
+        return files
 
     async def remove(self, origin: TrashOrigin) -> None:
         self._unfilled_bytes.pop(origin.volume, None)
@@ -239,6 +250,7 @@ class LinuxVolumes:
     @asynccontextmanager
     async def _stage_generation(self, name: str, layout: VolumeLayout) -> AsyncIterator[Staging]:
         directory = await self._in_thread(self._directories.new_files, name, layout)
+        self.disks.review_space()
         try:
             publish = functools.partial(self._in_thread, self._directories.publish, name, directory)
             yield _Staging(str(files_in(directory)), publish)
@@ -270,10 +282,10 @@ class LinuxVolumes:
         for name in names:
             with contextlib.suppress(OSError, VolumeFailed):
                 if is_disk(generation := self._directories.generation(name)):
-                    space = measure_space(files_in(generation))
+                    space = measure_volume(VolumeDisk(generation))
                     # A failed copy from an image is removed, so the volume would never look full.
                     available_bytes = space.available_bytes - self._unfilled_bytes.get(name, 0)
-                    spaces[name] = FreeSpace(space.total_bytes, available_bytes)
+                    spaces[name] = FreeSpace(space.total_bytes, available_bytes, space.is_thin)
         disk = measure_space(self._directories.root)
         # Logical volumes take nothing from this disk, and LVM itself refuses to exceed their group.
         return (FreeSpace(disk.total_bytes, disk.total_bytes) if self._has_volume_group else disk), spaces

@@ -7,7 +7,17 @@ import os
 from pathlib import Path
 
 from orchestr8.worker.agent.host.volumes.base import FreeSpace
-from orchestr8.worker.agent.host.volumes.disks import btrfs
+from orchestr8.worker.agent.host.volumes.disks import btrfs, thin
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
+
+
+def measure_volume(disk: VolumeDisk) -> FreeSpace:
+    """Raises OSError, also if the volume is not mounted."""
+    if not disk.is_thin:
+        return measure_space(disk.files)
+    with thin.capacity_lock(disk.generation):
+        usage = thin.measure(disk)
+    return FreeSpace(usage.capacity_bytes, usage.free_bytes, is_thin=True)
 
 
 def measure_space(directory: Path) -> FreeSpace:

@@ -32,7 +32,8 @@ from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import BLOCK_BYTES, disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed, volume_failures
-from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
+from orchestr8.worker.agent.host.volumes.disks import thin
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.drbd.copy import retire
 
 T = TypeVar("T")
@@ -45,7 +46,7 @@ _YEAR_9000 = 2.2e11  # a pod can set a modification time that no datetime can ho
 class TrashDirectory:
     def __init__(self, root: Path) -> None:
         self.root = root
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
 
     def prepare(self) -> None:
         """Finish purges that were interrupted, and remove empty entries."""
@@ -57,6 +58,9 @@ class TrashDirectory:
     def add(self, generation: Path, origin: TrashOrigin) -> None:
         """Unmount a generation and move it into the trash, as a plain volume even if it was replicated."""
         retire(generation)
+        if is_disk(generation):
+            with contextlib.suppress(OSError, VolumeFailed):  # the entry then only takes more space
+                thin.trim(VolumeDisk(generation))
         unmount_below(generation)
         now = dt.datetime.now(dt.UTC)
         order = order_after(now, (each.order for each in self.entries() if each.origin.claim == origin.claim))
@@ -87,14 +91,14 @@ class TrashDirectory:
 
     def take(self, entry_id: str, destination: Path) -> None:
         """Move an entry's data out of the trash."""
-        with self._lock:
+        with self.lock:
             self.generation(entry_id).rename(destination)
             sync_directory(destination.parent)
             remove_tree(self.root / entry_id)
 
     def purge(self, entry_id: str) -> None:
         """Delete an entry permanently. Its data is renamed first, so that partly deleted data never looks intact."""
-        with self._lock:
+        with self.lock:
             generation = self.generation(entry_id)
             generation.rename(generation.with_name(f"{_PURGING}{generation.name}"))
             sync_directory(generation.parent)
@@ -114,7 +118,7 @@ class TrashDirectory:
 
     def add_age(self, entry_id: str, seconds: float) -> None:
         """Overwrite the record in place, which also works on a full disk."""
-        with self._lock:
+        with self.lock:
             descriptor = os.open(self.generation(entry_id).parent / _AGE, os.O_WRONLY | os.O_CREAT, 0o600)
             with closing_fd(descriptor):
                 os.write(descriptor, b"%012d" % (self.age_seconds(entry_id) + int(seconds)))

@@ -5,19 +5,20 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.util.file_systems import RESERVING_TYPES, file_system_type
 from orchestr8.util.trees import BLOCK_BYTES
+from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, loop
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 
 
 class ImageFile:
-    """A file whose blocks are all allocated, so that a full host disk cannot fail the volume's writes.
+    """A sparse file, or after ``reserve`` one whose blocks are all allocated, so that a full disk cannot fail a write.
 
     On a host file system that cannot reserve space, which `orchestr8 doctor` reports, the file only has its length.
     """
@@ -26,10 +27,32 @@ class ImageFile:
         self.path = path
 
     def create(self, size_bytes: int) -> None:
+        self.create_sparse(0)
+        self.reserve(size_bytes)
+
+    def create_sparse(self, size_bytes: int) -> None:
         self.path.touch(mode=0o600, exist_ok=False)
         if file_system_type(self.path) == BTRFS:  # otherwise only the first write of each block would have its space
             btrfs.set_nocow(self.path)
-        self.reserve(size_bytes)
+        self.set_length(size_bytes)
+
+    def set_length(self, size_bytes: int) -> None:
+        """The length is durable before a file system relies on it, which would not mount on a shorter device."""
+        with self.path.open("r+b", buffering=0) as file:
+            file.truncate(size_bytes)
+            os.fsync(file.fileno())
+
+    def allocate(self, start: int, end: int) -> None:
+        """Allocate the holes in a range, if the host's file system can. Raises OSError."""
+        if start < end and self._can_reserve():
+            with self.path.open("r+b", buffering=0) as file:
+                os.posix_fallocate(file.fileno(), start, end - start)
+
+    def punch_holes(self, ranges: Iterable[tuple[int, int]]) -> None:
+        """Free the blocks from each start to each end. Raises OSError."""
+        with self.path.open("r+b", buffering=0) as file:
+            for start, end in ranges:
+                kernel.punch_hole(file.fileno(), start, end - start)
 
     def reserve(self, size_bytes: int) -> None:
         """Grow to at least ``size_bytes``, and allocate any holes."""

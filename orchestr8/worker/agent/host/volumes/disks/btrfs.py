@@ -5,6 +5,7 @@ Functions raise OSError. Sources: linux/btrfs.h, linux/btrfs_tree.h, linux/fiema
 
 from __future__ import annotations
 
+import bisect
 import contextlib
 import fcntl
 import os
@@ -21,6 +22,7 @@ _GET_FLAGS, _SET_FLAGS, _FIEMAP = 0x80086601, 0x40086602, 0xC020660B
 _TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
 _FILE_SYSTEM_INFO, _CREATE_SNAPSHOT = 0x8400941F, 0x50009417
 _START_COMMIT, _WAIT_FOR_COMMIT = 0x80089418, 0x40089416
+_DEVICE_INFO, _RESIZE, _TRIM = 0xD000941E, 0x50009403, 0xC0185879
 _READ_ONLY = 2
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
@@ -30,12 +32,18 @@ _ORPHAN_ITEM = 48
 _EXTENT_DATA = 108
 _ROOT_ITEM = 132
 _ROOT_REFERENCE = 156
+_CHUNK_TREE, _CHUNKS, _CHUNK_ITEM = 3, 256, 228
+_TRIMMED_BYTES_MIN = 32 * 1024
 _PREALLOCATED, _SHARED = 2, 0x2000
 _FORCE_REWRITE, _START_WRITING = 1, 2
 _ARGUMENT_BYTES, _FIEMAP_EXTENTS = 4096, 1024
 
 _FLAGS = struct.Struct("=I4x")
-_INFO = struct.Struct("=16x16s992x")  # struct btrfs_ioctl_fs_info_args: the UUID
+_INFO = struct.Struct("=Q8x16s992x")  # struct btrfs_ioctl_fs_info_args: the highest device ID, the UUID
+_DEVICE = struct.Struct("=Q24xQ4056x")  # struct btrfs_ioctl_dev_info_args: ID, size
+_NEW_SIZE = struct.Struct("=8x4088s")  # struct btrfs_ioctl_vol_args
+_TRIMMED = struct.Struct("=3Q")  # struct fstrim_range: start, length, smallest extent
+_CHUNK = struct.Struct("<Q40xQQ")  # struct btrfs_chunk: length, and the device and offset of its first stripe
 _SNAPSHOT = struct.Struct("=q8xQ32x4040s")  # struct btrfs_ioctl_vol_args_v2: source, flags, name
 _SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
 _SEARCH_HEADER = struct.Struct("=8xQQII")  # object, offset, type, length
@@ -153,8 +161,8 @@ def is_deleting_subvolumes(mount_point: Path) -> bool:
 def pending_bytes(mount_point: Path) -> int:
     """Return the space that recent writes may need. statvfs(3) counts it as free until the next commit."""
     with opened(mount_point) as descriptor:
-        info = fcntl.ioctl(descriptor, _FILE_SYSTEM_INFO, bytes(_INFO.size))
-    allocation = Path("/sys/fs/btrfs", str(uuid.UUID(bytes=_INFO.unpack(info)[0])), "allocation")
+        _, file_system = _read_info(descriptor)
+    allocation = Path("/sys/fs/btrfs", str(uuid.UUID(bytes=file_system)), "allocation")
     counters = allocation / "mixed" if (allocation / "mixed").exists() else allocation / "data"
     dirty_bytes = 1024 * int(Path("/proc/meminfo").read_bytes().partition(b"\nDirty:")[2].split()[0])
     unwritten_bytes = int((counters / "bytes_may_use").read_bytes())
@@ -164,12 +172,50 @@ def pending_bytes(mount_point: Path) -> int:
     return max(min(unwritten_bytes, dirty_bytes), 0) + int((counters / "bytes_reserved").read_bytes())
 
 
+def device_bytes(mount_point: Path) -> int:
+    """Return how much of its newest device the file system may use."""
+    with opened(mount_point) as descriptor:
+        buffer = bytearray(_DEVICE.pack(_read_info(descriptor)[0], 0))
+        fcntl.ioctl(descriptor, _DEVICE_INFO, buffer)
+    return int(_DEVICE.unpack(buffer)[1])
+
+
+def resize(mount_point: Path, size_bytes: int) -> None:
+    """Change ``device_bytes``. Shrinking moves the data that lies beyond the new end."""
+    with opened(mount_point) as descriptor:
+        size = b"%d:%d" % (_read_info(descriptor)[0], size_bytes)
+        fcntl.ioctl(descriptor, _RESIZE, bytearray(_NEW_SIZE.pack(size)))
+
+
+def trim(mount_point: Path) -> None:
+    """Discard the unused blocks of the device."""
+    with opened(mount_point) as descriptor:
+        fcntl.ioctl(descriptor, _TRIM, bytearray(_TRIMMED.pack(0, _LAST, _TRIMMED_BYTES_MIN)))
+
+
+def list_device_ranges(descriptor: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of a file's extents on the newest device. One that is being moved is left out."""
+    chunks = dict(_search(descriptor, _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM))
+    starts, (newest_device, _) = list(chunks), _read_info(descriptor)
+    for extent in list_extents(descriptor):
+        start = starts[bisect.bisect(starts, extent.address) - 1]
+        chunk_bytes, device, on_device = _CHUNK.unpack_from(chunks[start])
+        is_in_place = (start, chunks[start]) in _search(descriptor, _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM, start, start + 1)
+        if is_in_place and device == newest_device and 0 <= (skipped := extent.address - start) < chunk_bytes:
+            yield on_device + skipped, on_device + skipped + extent.extent_bytes
+
+
 def list_extent_parts(descriptor: int, start: int = 0, end: int = _LAST) -> Iterator[ExtentPart]:
     """Yield a file's references to uncompressed extents of which it uses only a part."""
+    return (each for each in list_extents(descriptor, start, end) if each.size_bytes < each.extent_bytes)
+
+
+def list_extents(descriptor: int, start: int = 0, end: int = _LAST) -> Iterator[ExtentPart]:
+    """Yield a file's references to uncompressed extents."""
     for offset, item in _search(descriptor, _OWN_TREE, os.fstat(descriptor).st_ino, _EXTENT_DATA, start, end):
         if len(item) == _FILE_EXTENT.size:
             compression, kind, address, extent_bytes, skipped_bytes, size_bytes = _FILE_EXTENT.unpack(item)
-            if kind and not compression and size_bytes < extent_bytes:
+            if kind and not compression and extent_bytes:
                 yield ExtentPart(
                     offset, size_bytes, address, offset - skipped_bytes, extent_bytes, kind != _PREALLOCATED
                 )
@@ -193,6 +239,11 @@ def rewrite(descriptor: int, start: int, end: int) -> None:
     # Only the flag that asks for compression overrides the kernel's choice of extents. NOCOW files stay uncompressed.
     flags = _START_WRITING | (_FORCE_REWRITE if is_nocow(descriptor) else 0)
     fcntl.ioctl(descriptor, _DEFRAGMENT, _RANGE.pack(start, end - start, flags, (1 << 32) - 1))
+
+
+def _read_info(descriptor: int) -> tuple[int, bytes]:
+    newest_device, file_system = _INFO.unpack(fcntl.ioctl(descriptor, _FILE_SYSTEM_INFO, bytes(_INFO.size)))
+    return newest_device, file_system
 
 
 def _read_flags(descriptor: int) -> int:

@@ -1,7 +1,7 @@
 """The file system of one generation of a ``disk`` volume. Blocking.
 
     GENERATION/disk.json        the file system's type and ID, and its volume group if it is on a logical volume
-    GENERATION/ID.img           otherwise the image, with all of its space reserved
+    GENERATION/ID.img           otherwise the image: sparse if the volume is thin (thin.py), or else fully allocated
     GENERATION/incomplete       marks a former copy of a replicated volume whose rebuild did not finish
     GENERATION/mnt              the mount point
     GENERATION/mnt/data         a NOCOW subvolume on btrfs, and a directory on ext4
@@ -36,7 +36,7 @@ DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
 REPLICA_RECORD = "replica"
 _RECORD, _INCOMPLETE = "disk.json", "incomplete"
-# Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
+# Neither mkfs nor the mounted file system may discard blocks, because that frees space that may have been reserved.
 # Mixed block groups keep one copy of the metadata, in small nodes, and never run out of space for it before the data.
 _FORMAT = {
     BTRFS: ("mkfs.btrfs", "--quiet", "--nodiscard", "--mixed", "--sectorsize", "4096", "--nodesize", "4096"),
@@ -114,22 +114,28 @@ class VolumeDisk:
     @classmethod
     def allocate(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
         """Reserve the space for a file system in the empty directory ``generation``."""
-        if layout.fs_type not in _FORMAT:
-            raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")
-        (generation / "mnt").mkdir()
-        # The record comes first, so that the cleanup after a crash finds the logical volume.
-        record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex, volume_group=volume_group)
-        replace_file(generation / _RECORD, msgspec.json.encode(record))
-        disk = cls(generation)
+        disk = cls.describe(generation, layout, volume_group)
         disk.backing.create(layout.reserved_bytes)
         return disk
 
     @classmethod
+    def describe(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
+        """Write the record, which comes first so that the cleanup after a crash finds the logical volume."""
+        if layout.fs_type not in _FORMAT:
+            raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")
+        (generation / "mnt").mkdir()
+        record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex, volume_group=volume_group)
+        replace_file(generation / _RECORD, msgspec.json.encode(record))
+        return cls(generation)
+
+    @classmethod
     def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
         """Create and mount a file system in the empty directory ``generation``."""
-        disk = cls.allocate(generation, layout, volume_group)
+        disk = cls.describe(generation, layout, volume_group)
+        (disk.image.create_sparse if disk.is_thin else disk.backing.create)(layout.reserved_bytes)
         disk.format(str(disk.backing.path))
-        disk.backing.reserve(layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
+        if not disk.is_thin:
+            disk.backing.reserve(layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
         disk.mount()
         disk.create_files()
         return disk
@@ -146,6 +152,19 @@ class VolumeDisk:
             btrfs.set_nocow(self.files.parent)
         self.files.mkdir(parents=True, exist_ok=True)
         self.files.chmod(0o777)
+
+    @property
+    def is_thin(self) -> bool:
+        """Return whether the volume takes the node's space only as it is written. DRBD needs all of its space."""
+        return self.fs_type == BTRFS and isinstance(self.backing, ImageFile) and not is_replica(self.generation)
+
+    @property
+    def image(self) -> ImageFile:
+        """Return the backing of a thin volume."""
+        return ImageFile(self.backing.path)
+
+    def device(self) -> contextlib.AbstractContextManager[str]:
+        return loop.attached(self.backing.path, may_discard=True) if self.is_thin else self.backing.device()
 
     @property
     def is_mounted(self) -> bool:
@@ -171,7 +190,7 @@ class VolumeDisk:
                 "this node's copy of the replicated volume is not the primary: see `orchestr8 volume list`"
             )
         check_is_complete(self.generation)
-        with self.backing.device() as device:
+        with self.device() as device:
             self.mount_device(device)
 
     def mark_incomplete(self) -> None:
@@ -192,7 +211,7 @@ class VolumeDisk:
                 unmount_below(self.mount_point)
 
     def grow(self, layout: VolumeLayout) -> None:
-        """Grow the mounted file system. It never shrinks, and repeating the call completes an interrupted one."""
+        """Grow a mounted file system that is not thin. Repeating the call completes an interrupted one."""
         self.backing.reserve(layout.reserved_bytes)
         with self.backing.device() as device:
             self.fill_device(device)

@@ -19,27 +19,41 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 CONTROL = "/dev/loop-control"
 _GET_STATUS, _SET_CAPACITY, _SET_DIRECT_IO, _CONFIGURE, _GET_FREE = 0x4C05, 0x4C07, 0x4C08, 0x4C0A, 0x4C82
+_ADD, _REMOVE = 0x4C80, 0x4C81
 _AUTOCLEAR = 4
 _CONFIG = struct.Struct("=II52xI240x")  # struct loop_config: fd, block_size and info.lo_flags
 _STATUS = struct.Struct("=QQ216x")  # struct loop_info64: lo_device and lo_inode
 _BLOCK_BYTES = 4096  # direct I/O needs blocks at least as large as those of the host's disk
+_DISCARD_BYTES = 1 << 30
 _ATTACH_TRIES = 32
+_TAKEN = (errno.EBUSY, errno.ENXIO, errno.ENOENT, errno.ENODEV, errno.EEXIST)  # another process was quicker
 _DEVICES = Path("/sys/block")
 
 
 @contextlib.contextmanager
-def attached(image: Path) -> Iterator[str]:
+def attached(image: Path, *, may_discard: bool = False) -> Iterator[str]:
     """Yield the path of the image's loop device, which stays attached after the block only if it is mounted.
 
     An existing device is reused: a container may still have it mounted, and two devices would corrupt the image.
     """
-    device, descriptor = _open_existing(image) or _attach(image)
+    device, descriptor = _open_existing(image) or _attach(image, may_discard)
     with closing_fd(descriptor):
-        # A discard, for example by fstrim.timer, would punch holes in the image and give up its reserved space.
-        with contextlib.suppress(OSError):  # /sys is read-only in a container
-            (_DEVICES / Path(device).name / "queue/discard_max_bytes").write_text("0")
+        _set_discards(device, may_discard)
         fcntl.ioctl(descriptor, _SET_CAPACITY)  # the image may have grown
         yield device
+
+
+def _set_discards(device: str, may_discard: bool) -> bool:
+    """A discard, for example by fstrim.timer, punches holes in the image. The setting outlasts the attachment.
+
+    Return False if the kernel refuses. Newer ones cannot enable discards on a device that has had them disabled.
+    """
+    queue = _DEVICES / Path(device).name / "queue"
+    try:
+        (queue / "discard_max_bytes").write_text(str(_DISCARD_BYTES if may_discard else 0))
+    except OSError as error:  # /sys is read-only in a container
+        return error.errno != errno.EINVAL or not int((queue / "discard_max_hw_bytes").read_text())
+    return True
 
 
 def _open_existing(image: Path) -> tuple[str, int] | None:
@@ -60,18 +74,21 @@ def _open_existing(image: Path) -> tuple[str, int] | None:
     return None
 
 
-def _attach(image: Path) -> tuple[str, int]:
+def _attach(image: Path, may_discard: bool) -> tuple[str, int]:
     with Path(CONTROL).open("r+b", buffering=0) as control, image.open("r+b", buffering=0) as file:
-        for _ in range(_ATTACH_TRIES):
-            device = f"/dev/loop{fcntl.ioctl(control, _GET_FREE)}"
+        for attempt in range(_ATTACH_TRIES):
+            device = f"/dev/loop{(number := fcntl.ioctl(control, _GET_FREE))}"
             try:
                 with Path(device).open("r+b", buffering=0) as opened:
                     fcntl.ioctl(opened, _CONFIGURE, _CONFIG.pack(file.fileno(), _BLOCK_BYTES, _AUTOCLEAR))
                     with contextlib.suppress(OSError):  # not every host file system supports direct I/O
                         fcntl.ioctl(opened, _SET_DIRECT_IO, 1)
-                    # Newer kernels can refuse to mount a device that is open for writing.
-                    return device, os.open(device, os.O_RDONLY | os.O_CLOEXEC)
+                    if _set_discards(device, may_discard) or attempt >= _ATTACH_TRIES // 2:
+                        # Newer kernels can refuse to mount a device that is open for writing.
+                        return device, os.open(device, os.O_RDONLY | os.O_CLOEXEC)
+                fcntl.ioctl(control, _REMOVE, number)  # only a new device has the default setting
+                fcntl.ioctl(control, _ADD, number)
             except OSError as error:
-                if error.errno not in (errno.EBUSY, errno.ENXIO):  # another process took the device first
+                if error.errno not in _TAKEN:
                     raise
     raise VolumeFailed(f"cannot attach {image}: other processes keep taking the free loop devices")

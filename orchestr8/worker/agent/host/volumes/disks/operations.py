@@ -22,10 +22,11 @@ from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.util.programs import ProgramFailed
 from orchestr8.worker.agent.host.volumes import freezer
-from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, SpacePolicy, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks import snapshots, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.space_guard import SpaceGuard
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
 from orchestr8.worker.agent.host.volumes.disks.together import PreparedSnapshot, take_together
 from orchestr8.worker.agent.host.volumes.disks.trimming import SnapshotTrimmer
@@ -48,10 +49,17 @@ class LinuxDisks:
         # Each volume has at most one such call. It can be long or frozen, and must not delay the other volumes.
         self._upkeep_limiter = trio.CapacityLimiter(math.inf)
         self._space = SpaceMonitor()
+        self._guard = SpaceGuard(directories)
         self._trimmers: dict[str, SnapshotTrimmer] = defaultdict(SnapshotTrimmer)
         # A repeated request waits for the first, and then finds the volume. Other volumes must not wait, because a pod
         # can stall the copy of its files.
         self._clone_locks: weakref.WeakValueDictionary[str, trio.Lock] = weakref.WeakValueDictionary()
+
+    async def guard_space(self, policy: Callable[[], SpacePolicy]) -> None:
+        await self._guard.run(policy)
+
+    def review_space(self) -> None:
+        self._guard.woken.set()
 
     async def grow(self, request: volume_rpc.GrowRequest) -> None:
         await self._in_thread(self._grow, request)
@@ -118,6 +126,7 @@ class LinuxDisks:
 
     async def _copy(self, request: volume_rpc.CloneRequest, source: Path, guard: Guard) -> FileNotes:
         staging = await self._in_thread(self._directories.new_files, request.name, request.layout)
+        self.review_space()
         try:
             async with guard():
                 left_out = await copy_files(source, files_in(staging))
@@ -176,7 +185,10 @@ class LinuxDisks:
     def _grow(self, request: volume_rpc.GrowRequest) -> None:
         with self._directories.lock(request.name):
             disk = self._mounted(request.name)
-            (DiskCopy(disk.generation) if is_replica(disk.generation) else disk).grow(request.layout)
+            if disk.is_thin:
+                thin.grow(disk, request.layout.reserved_bytes)
+            else:
+                (DiskCopy(disk.generation) if is_replica(disk.generation) else disk).grow(request.layout)
 
     def _create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo:
         with self._directories.lock(request.volume):

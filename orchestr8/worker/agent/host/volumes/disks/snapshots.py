@@ -119,7 +119,7 @@ def take_periodic(disk: VolumeDisk, volume: str, has_room: Callable[[], bool]) -
     if not has_room():  # writes count only once they are committed, and these may be the ones that fill the volume
         delete_snapshot(disk, request.id)
         return
-    space = VolumeSpace.measure(disk.mount_point)
+    space = VolumeSpace.measure(disk)
     limit = _PERIODIC_MAX if 2 * space.free_bytes > space.total_bytes else _PERIODIC_MAX_IF_HALF_FULL
     for index in choose_surplus([each.created_at.timestamp() for each in periodic], limit):
         delete_snapshot(disk, periodic[index].id)
@@ -224,7 +224,7 @@ def _make_reserve(disk: VolumeDisk) -> None:
 
 def free_reserve(disk: VolumeDisk) -> None:
     """Give a nearly full volume its reserve. A running pod would take it first, so a rollback stops the pods."""
-    if (reserve := disk.mount_point / _RESERVE).exists() and VolumeSpace.measure(disk.mount_point).is_low:
+    if (reserve := disk.mount_point / _RESERVE).exists() and VolumeSpace.measure(disk).is_low:
         reserve.unlink()
         sync_file_system(disk.mount_point)
 

@@ -11,14 +11,15 @@ import contextlib
 import itertools
 import os
 import time
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from orchestr8.limits import MIB
 from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory
-from orchestr8.worker.agent.host.volumes.disks import btrfs
+from orchestr8.worker.agent.host.volumes.disks import btrfs, thin
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 
 _EXTENT_BYTES = 128 * MIB  # the largest extent that a write creates
@@ -29,13 +30,48 @@ _PARTS_IN_MEMORY = 200_000
 _FREEING_SECONDS, _FREEING_POLL_SECONDS = 60.0, 0.02
 
 
+class _Terms(NamedTuple):
+    """A thin volume's limit, and the free space that it keeps when the node's disk is short."""
+
+    limit_bytes: int
+    runway_bytes: int
+
+
+_terms: dict[Path, _Terms] = {}  # by generation
+
+
+def set_terms(disk: VolumeDisk, limit_bytes: int, runway_bytes: int) -> None:
+    _terms[disk.generation] = _Terms(limit_bytes, runway_bytes)
+
+
+def forget_terms(*, except_of: Collection[VolumeDisk]) -> None:
+    for generation in _terms.keys() - {disk.generation for disk in except_of}:
+        del _terms[generation]
+
+
 class VolumeSpace(NamedTuple):
     total_bytes: int
     free_bytes: int
 
     @classmethod
-    def measure(cls, mount_point: Path) -> VolumeSpace:
-        status = os.statvfs(mount_point)
+    def measure(cls, disk: VolumeDisk) -> VolumeSpace:
+        """Return the space by which snapshots are kept or deleted.
+
+        A thin volume is judged by its limit, whatever its capacity is for now. Only when the node's disk has no more
+        room for it, and it has nearly used up its runway, does it lose snapshots earlier.
+        """
+        if not disk.is_thin:
+            return cls.of_files(disk.mount_point)
+        with thin.capacity_lock(disk.generation):
+            usage = thin.measure(disk, with_pending=False)
+        terms = _terms.get(disk.generation) or _Terms(disk.backing.path.stat().st_size, 0)
+        if usage.capacity_bytes + MIB < terms.limit_bytes and usage.free_bytes <= terms.runway_bytes // 4:
+            return cls(usage.capacity_bytes, usage.free_bytes)
+        return cls(terms.limit_bytes, max(terms.limit_bytes - usage.used_bytes, 0))
+
+    @classmethod
+    def of_files(cls, directory: Path) -> VolumeSpace:
+        status = os.statvfs(directory)
         return cls(status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize)
 
     @property
@@ -62,21 +98,22 @@ class _Extent(NamedTuple):
     end: int
 
 
-def is_low_on_space(mount_point: Path) -> bool:
+def is_low_on_space(disk: VolumeDisk) -> bool:
     """Return whether space stays low once btrfs has freed the deleted snapshots, which it does in the background."""
-    if VolumeSpace.measure(mount_point).is_low and btrfs.is_deleting_subvolumes(mount_point):
+    mount_point = disk.mount_point
+    if VolumeSpace.measure(disk).is_low and btrfs.is_deleting_subvolumes(mount_point):
         run_program("btrfs", "filesystem", "sync", mount_point)  # starts that work
         deadline = time.monotonic() + _FREEING_SECONDS
         while btrfs.is_deleting_subvolumes(mount_point) and time.monotonic() < deadline:
             time.sleep(_FREEING_POLL_SECONDS)  # `btrfs subvolume sync` would sleep for a second
         sync_file_system(mount_point)
-    return VolumeSpace.measure(mount_point).is_low
+    return VolumeSpace.measure(disk).is_low
 
 
 def compact(files: Path) -> Generator[None, None, None]:
     """Rewrite the partly overwritten extents that no snapshot uses. Yields often, so that the caller can stop."""
     # Only a commit frees the old extents.
-    uncommitted_bytes, commit_bytes = 0, min(VolumeSpace.measure(files).free_bytes, _EXTENT_BYTES) // 4 + 1
+    uncommitted_bytes, commit_bytes = 0, min(VolumeSpace.of_files(files).free_bytes, _EXTENT_BYTES) // 4 + 1
     with ConfinedDirectory(files) as directory:
         for entry in directory.walk(skip_unreadable=True):
             yield
@@ -88,7 +125,7 @@ def compact(files: Path) -> Generator[None, None, None]:
                 for extent in _find_wasteful_extents(file):
                     yield
                     # Leave the pods a quarter as much as the copy takes.
-                    has_room = VolumeSpace.measure(files).free_bytes >= (extent.end - extent.start) * 5 // 4
+                    has_room = VolumeSpace.of_files(files).free_bytes >= (extent.end - extent.start) * 5 // 4
                     if has_room and not btrfs.is_shared(file, extent.start, extent.end):
                         _vacate(file, extent)
                         uncommitted_bytes += extent.end - extent.start

@@ -30,12 +30,12 @@ class SpaceMonitor:
 
     def seconds_until_check(self, volume: str, disk: VolumeDisk) -> float | None:
         """Return how long the volume's space will certainly last, or None if space must be freed now."""
-        space, pending_bytes = VolumeSpace.measure(disk.mount_point), btrfs.pending_bytes(disk.mount_point)
+        space, pending_bytes = VolumeSpace.measure(disk), btrfs.pending_bytes(disk.mount_point)
         threshold_bytes = self._threshold_bytes(volume, disk, space)
         headroom_bytes = space.free_bytes - pending_bytes - threshold_bytes
         if headroom_bytes < 0:
             sync_file_system(disk.mount_point)  # writes that replace data in place turn out to need no space
-            headroom_bytes = VolumeSpace.measure(disk.mount_point).free_bytes - threshold_bytes
+            headroom_bytes = VolumeSpace.measure(disk).free_bytes - threshold_bytes
             if headroom_bytes < 0:
                 return None
         if headroom_bytes > space.total_bytes - space.free_bytes + pending_bytes:  # there is room to copy every block
@@ -45,8 +45,8 @@ class SpaceMonitor:
 
     def compact_if_due(self, volume: str, disk: VolumeDisk, *, keeps_snapshots: bool) -> None:
         """A volume that ``keeps_snapshots`` only gets its next threshold, because they hold the overwritten data."""
-        space, subvolumes = VolumeSpace.measure(disk.mount_point), _list_subvolumes(disk)
-        if space.free_bytes >= self._threshold_bytes(volume, disk, space) or not is_low_on_space(disk.mount_point):
+        space, subvolumes = VolumeSpace.measure(disk), _list_subvolumes(disk)
+        if space.free_bytes >= self._threshold_bytes(volume, disk, space) or not is_low_on_space(disk):
             return
         if keeps_snapshots:
             self._full[volume] = _FullVolume(space, subvolumes)
@@ -57,7 +57,7 @@ class SpaceMonitor:
                 if not disk.is_mounted:  # open files would keep the device in use
                     return
         # The earlier measurement counts, so that a volume which filled further meanwhile is compacted again at once.
-        after = VolumeSpace.measure(disk.mount_point)
+        after = VolumeSpace.measure(disk)
         self._full[volume] = _FullVolume(max(space, after), subvolumes)
 
     def _threshold_bytes(self, volume: str, disk: VolumeDisk, space: VolumeSpace) -> int:

@@ -59,9 +59,9 @@ class SnapshotTrimmer:
         deleted = [TrimmedSnapshot(each, for_space=False) for each in retention.choose_excess(points)]
         for each in deleted:
             delete_snapshot(disk, each.snapshot.id)
-        if self._hold is not None and self._hold.total_bytes != VolumeSpace.measure(disk.mount_point).total_bytes:
+        if self._hold is not None and self._hold.total_bytes != VolumeSpace.measure(disk).total_bytes:
             self._hold = None
-        if is_low_on_space(disk.mount_point):
+        if is_low_on_space(disk):
             deleted += [TrimmedSnapshot(each, for_space=True) for each in self._make_room(disk) if not each.is_periodic]
         else:
             self._end_shortage()
@@ -70,8 +70,8 @@ class SnapshotTrimmer:
     def has_room(self, disk: VolumeDisk) -> bool:
         """Return whether to take a periodic snapshot. Slow growth also begins a hold, and must not stop them."""
         if self.is_holding:
-            return not VolumeSpace.measure(disk.mount_point).is_running_out
-        return not is_low_on_space(disk.mount_point)
+            return not VolumeSpace.measure(disk).is_running_out
+        return not is_low_on_space(disk)
 
     def _make_room(self, disk: VolumeDisk) -> list[SnapshotInfo]:
         btrfs.commit(disk.mount_point)  # only committed changes can be measured
@@ -96,7 +96,7 @@ class SnapshotTrimmer:
                     continue
             delete_snapshot(disk, each.id)
             deleted.append(each)
-            if not is_low_on_space(disk.mount_point):
+            if not is_low_on_space(disk):
                 is_holding = False
                 self._end_shortage()
                 break
@@ -113,7 +113,7 @@ class SnapshotTrimmer:
 
     def _must_hold(self, disk: VolumeDisk, snapshots: Sequence[SnapshotInfo], routine_bytes: Callable[[], int]) -> bool:
         """Return whether new files cause at least half of the shortage, and the time for holding is not over."""
-        space, now, hold = VolumeSpace.measure(disk.mount_point), self._clock(), self._hold
+        space, now, hold = VolumeSpace.measure(disk), self._clock(), self._hold
         ids = [each.id for each in snapshots]
         # Until a hold begins, the newest periodic snapshot is from a time with enough space.
         newest = next((each.id for each in reversed(snapshots) if each.is_periodic), ids[0])

@@ -19,7 +19,7 @@ from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks import snapshots, thin
 from orchestr8.worker.agent.host.volumes.disks.backing import LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_disk, is_replica
 from orchestr8.worker.agent.host.volumes.drbd import record_file, status, users
@@ -222,10 +222,11 @@ class DrbdHost:
             disk.mount()
             snapshots.share_markers(disk)
             device = kernel.device_at(disk.mount_point)
-            users.unmount(device)
-            users.kill_containers(device)  # only a container with a hostPath can still have the mount
-            with self._slots_lock:
-                DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
+            with thin.thickened(disk, record.size_bytes):
+                users.unmount(device)
+                users.kill_containers(device)  # only a container with a hostPath can still have the mount
+                with self._slots_lock:
+                    DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
 
     def _free_slot(self) -> int:
         taken = self._claimed_minors() | status.read_devices().keys()

@@ -115,7 +115,7 @@ async def test_full_database_survives_ten_times_its_size_in_updates_only_with_co
 async def create_nearly_full(root: Path) -> Path:
     """Create a volume that is 6 MiB above its margin, and 6 MiB below it once half of its table has been copied."""
     files = await create(start(root))
-    space = VolumeSpace.measure(files)
+    space = VolumeSpace.of_files(files)
     with (files / "other").open("wb") as other:
         os.posix_fallocate(other.fileno(), 0, space.free_bytes - space.margin_bytes - 30 * MIB)
     (files / "table").write_bytes(b"o" * 24 * MIB)
@@ -124,7 +124,7 @@ async def create_nearly_full(root: Path) -> Path:
 
 async def keep_until_space_is_free(root: Path, files: Path) -> list[object]:
     async with keeping(start(root), SMALL) as sent:
-        await until(lambda: not VolumeSpace.measure(files).is_low)
+        await until(lambda: not VolumeSpace.of_files(files).is_low)
     return sent
 
 
@@ -136,7 +136,7 @@ async def test_worker_warns_of_a_snapshot_that_it_deletes_and_then_frees_the_ove
     assert len(await volumes.disks.list_snapshots("pv")) == 1
     overwrite_every_other_page(files / "table", 24 * MIB)
     before = (files / "table").stat()
-    assert VolumeSpace.measure(files).is_low
+    assert VolumeSpace.of_files(files).is_low
     assert await call_restricted(keep_until_space_is_free, root, files) == [("Warning", "SnapshotDeleted")]
     assert (files / "table").read_bytes() == (b"n" * PAGE + b"o" * PAGE) * (12 * MIB // PAGE)
     assert (files / "table").stat().st_mtime_ns == before.st_mtime_ns
@@ -147,20 +147,20 @@ async def test_compaction_copies_nothing_that_a_snapshot_holds_and_resumes_when_
     await snapshot(volumes, "manual", automatic=False)
     overwrite_every_other_page(files / "table", 24 * MIB)
     assert await volumes.disks.wait_until_low_on_space("pv", 0)
-    before = VolumeSpace.measure(files)
+    before = VolumeSpace.of_files(files)
     await volumes.disks.compact("pv")
     assert await volumes.disks.trim_automatic("pv") == []
-    assert VolumeSpace.measure(files).free_bytes > before.free_bytes - MIB
+    assert VolumeSpace.of_files(files).free_bytes > before.free_bytes - MIB
     assert not await volumes.disks.wait_until_low_on_space("pv", 0)  # there is nothing more to do for now
     await volumes.disks.delete_snapshot(SnapshotReference(volume="pv", id="manual"))
     await volumes.disks.compact("pv")
-    assert not VolumeSpace.measure(files).is_low
+    assert not VolumeSpace.of_files(files).is_low
 
 
 async def test_writes_in_the_page_cache_count_as_used_space(root: Path) -> None:
     volumes = start(root)
     files = await create(volumes)
-    space = VolumeSpace.measure(files)
+    space = VolumeSpace.of_files(files)
     (files / "table").write_bytes(bytes(space.free_bytes - space.margin_bytes + 8 * MIB))
     assert await volumes.disks.wait_until_low_on_space("pv", 0)
 

@@ -68,7 +68,7 @@ def subvolumes(files: Path) -> set[str]:
 
 @pytest.mark.parametrize("fs_type", [BTRFS, EXT4])
 @pytest.mark.parametrize("size_bytes", [MIB, 1024 * MIB])
-async def test_requested_size_is_usable_reserved_and_limited(
+async def test_requested_size_is_usable_and_limited_and_only_ext4_reserves_it(
     volumes: LinuxVolumes, tmp_path: Path, fs_type: str, size_bytes: int
 ) -> None:
     assert {DISK_FEATURE, BTRFS_FEATURE} <= set(await volumes.features())
@@ -77,7 +77,8 @@ async def test_requested_size_is_usable_reserved_and_limited(
     allocate(files / "all", size_bytes)
     subprocess.run(["fstrim", files], check=False, capture_output=True)
     (image,) = tmp_path.glob("state/volumes/pv/*/*.img")
-    assert image.stat().st_blocks * 512 >= layout.reserved_bytes
+    allocated_bytes = image.stat().st_blocks * 512
+    assert allocated_bytes >= layout.reserved_bytes if fs_type == EXT4 else allocated_bytes < 16 * MIB
     with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
         allocate(files / "more", layout.reserved_bytes - size_bytes)
 
@@ -89,12 +90,12 @@ async def test_volume_grows_while_mounted_and_never_shrinks(volumes: LinuxVolume
     allocate(files / "all", 600 * MIB)
 
 
-async def test_volume_larger_than_the_host_changes_nothing(volumes: LinuxVolumes) -> None:
-    huge = VolumeLayout(fs_type=BTRFS, size_bytes=1 << 50)
+async def test_reserved_volume_larger_than_the_host_changes_nothing(volumes: LinuxVolumes) -> None:
+    huge = VolumeLayout(fs_type=EXT4, size_bytes=1 << 50)
     with pytest.raises(VolumeFailed, match="cannot reserve"):
         await create(volumes, huge)
     assert await volumes.directories() == frozenset()
-    await create(volumes)
+    await create(volumes, VolumeLayout(fs_type=EXT4, size_bytes=MIB))
     with pytest.raises(VolumeFailed, match="cannot reserve"):
         await volumes.disks.grow(GrowRequest(name="pv", layout=huge))
     assert await row(volumes) == "first"

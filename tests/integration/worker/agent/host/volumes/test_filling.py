@@ -102,7 +102,7 @@ async def test_deleted_file_returns_after_dd_has_filled_the_volume(volume: Volum
     await volume.disks.roll_back(SnapshotReference(volume="pv", id=before))
     assert [(each.name, each.stat().st_size) for each in volume.files.iterdir()] == [("photos", mib * MIB)]
     await volume.keep()
-    assert not VolumeSpace.measure(volume.files).is_low and {"release", before} <= set(await volume.snapshots())
+    assert not VolumeSpace.of_files(volume.files).is_low and {"release", before} <= set(await volume.snapshots())
 
 
 async def test_slow_filling_beside_overwriting_and_a_release_keeps_the_way_back(volume: Volume) -> None:
@@ -110,7 +110,7 @@ async def test_slow_filling_beside_overwriting_and_a_release_keeps_the_way_back(
     before = await volume.delete_a_file(30)
     while await volume.write("log", 16):
         await volume.write("table", 1, "r+b")
-        if not VolumeSpace.measure(volume.files).is_running_out:
+        if not VolumeSpace.of_files(volume.files).is_running_out:
             await volume.take_point(f"after-{await volume.tick()}", scope="app/blog")
     assert {"release", before} <= set(await volume.snapshots())
 

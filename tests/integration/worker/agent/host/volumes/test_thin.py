@@ -1,0 +1,222 @@
+"""Tests of thin volumes on a small real disk. They need root."""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import trio
+
+from orchestr8.api.storage.layout import BTRFS, VolumeLayout
+from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
+from orchestr8.rpc.methods.volumes import SnapshotRequest
+from orchestr8.util.atomic_files import sync_file_system
+from orchestr8.worker.agent.host.volumes.base import VolumeBounds
+from orchestr8.worker.agent.host.volumes.disks import btrfs, loop, space_guard, thin
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from tests.support.disks import guarding, host_disk, start
+
+MIB, GIB = 1 << 20, 1 << 30
+LAYOUT = VolumeLayout(fs_type=BTRFS, size_bytes=256 * MIB)
+FIXED = VolumeBounds(LAYOUT.reserved_bytes, LAYOUT.reserved_bytes)
+GROWING = VolumeBounds(LAYOUT.reserved_bytes, 100 * GIB)
+BLOCK = os.urandom(MIB)
+
+
+@pytest.fixture
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    monkeypatch.setattr(space_guard, "_TRIM_SECONDS", 0.2)
+    monkeypatch.setattr(space_guard, "_REVIEW_SECONDS", 0.5)
+    with host_disk(tmp_path, 4 * GIB) as root:
+        yield root
+
+
+async def create(volumes: LinuxVolumes, name: str = "pv") -> Path:
+    return Path(await volumes.ensure_directory(name, make=True, layout=LAYOUT))
+
+
+def disk_of(files: Path) -> VolumeDisk:
+    return VolumeDisk(files.parents[2])
+
+
+def allocated(files: Path) -> int:
+    return disk_of(files).backing.path.stat().st_blocks * 512
+
+
+def free(path: Path) -> int:
+    status = os.statvfs(path)
+    return status.f_bavail * status.f_frsize
+
+
+async def until(holds: Callable[[], bool]) -> None:
+    with trio.fail_after(60):
+        while not holds():  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+
+async def write(path: Path, mib: int) -> int:
+    """Append and sync, and return how many MiB fitted. Any error but a lack of space fails the test."""
+
+    def append() -> int:
+        with path.open("ab", buffering=0) as file:
+            for count in range(mib):
+                try:
+                    file.write(BLOCK)
+                except OSError as error:
+                    assert error.errno == errno.ENOSPC
+                    os.fsync(file.fileno())
+                    return count
+            os.fsync(file.fileno())
+            return mib
+
+    return await trio.to_thread.run_sync(append)
+
+
+def take_all_but(path: Path, left_bytes: int) -> None:
+    with path.open("ab") as file:
+        os.posix_fallocate(file.fileno(), file.tell(), max(free(path.parent) - left_bytes, 1))
+
+
+async def test_volume_costs_what_it_holds_and_so_does_its_trash(host: Path) -> None:
+    volumes = start(host)
+    async with guarding(volumes, {"pv": FIXED}):
+        files = await create(volumes)
+        await volumes.disks.take_periodic("pv")
+        assert allocated(files) < 16 * MIB
+        assert (await write(files / "kept", 20), await write(files / "temporary", 200)) == (20, 200)
+        assert allocated(files) > 220 * MIB
+        (files / "temporary").unlink()
+        sync_file_system(files)
+        await until(lambda: allocated(files) < 40 * MIB)
+    await write(files / "temporary", 100)
+    (files / "temporary").unlink()
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
+    (entry,) = await volumes.trash.entries()
+    assert await volumes.trash.size_bytes(entry.id) < 40 * MIB
+    await volumes.undelete("pv", entry.id, entry.origin)
+    assert ((await create(volumes)) / "kept").read_bytes() == BLOCK * 20
+
+
+@pytest.mark.parametrize("is_mounted", [True, False])
+async def test_fully_allocated_volume_of_an_earlier_release_gives_its_space_back(host: Path, is_mounted: bool) -> None:
+    files = await create(start(host))
+    await write(files / "kept", 5)
+    disk = disk_of(files)
+    disk.backing.reserve(LAYOUT.reserved_bytes)
+    with loop.attached(disk.backing.path):  # disables discards, as that release did
+        assert allocated(files) >= LAYOUT.reserved_bytes
+    if not is_mounted:
+        unmount_below(host / "state")
+    async with guarding(volumes := start(host), {"pv": FIXED}):
+        await until(lambda: allocated(files) < 16 * MIB)
+        assert ((await create(volumes)) / "kept").read_bytes() == BLOCK * 5
+
+
+async def test_space_returns_without_discards_and_no_data_goes_with_it(host: Path, monkeypatch) -> None:
+    def refuse(mount_point: Path) -> None:
+        raise OSError(errno.EOPNOTSUPP, "no discards")
+
+    monkeypatch.setattr(btrfs, "trim", refuse)
+    files = await create(start(host))
+    thin.set_capacity(disk_of(files), 8 * GIB)
+    thin.set_capacity(disk_of(files), 2 * GIB)
+    for number in range(20):
+        await write(files / f"{number}", 16)
+    for number in range(0, 20, 2):
+        (files / f"{number}").unlink()
+    thin.trim(disk_of(files))
+    assert allocated(files) < 200 * MIB and 1800 * MIB < free(files) < 1900 * MIB
+    unmount_below(host / "state")
+    assert [each.read_bytes() == BLOCK * 16 for each in (await create(start(host))).iterdir()] == [True] * 10
+
+
+async def test_limit_is_enforced_when_it_is_raised_and_lowered(host: Path) -> None:
+    bounds = {"pv": FIXED}
+    async with guarding(volumes := start(host), bounds):
+        files = await create(volumes)
+        assert 256 <= await write(files / "first", 1000) <= LAYOUT.reserved_bytes // MIB + 32
+        bounds["pv"] = GROWING
+        await until(lambda: free(files) > GIB)
+        bounds["pv"] = VolumeBounds(FIXED.size_bytes, FIXED.size_bytes + 100 * MIB)
+        await until(lambda: free(files) < 150 * MIB)
+        assert 64 <= await write(files / "second", 1000) <= 150
+
+
+async def test_claim_holds_its_size_whatever_its_snapshots_take(host: Path) -> None:
+    async with guarding(volumes := start(host), {"pv": FIXED}):
+        files = await create(volumes)
+        await write(files / "table", 256)
+        for number in range(2):
+            await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id=f"s{number}", automatic=True))
+            await until(lambda: free(files) > 200 * MIB)
+            with (files / "table").open("r+b", buffering=0) as table:
+                for index in random.Random(number).sample(range(256), 200):
+                    os.pwrite(table.fileno(), BLOCK, index * MIB)
+                os.fsync(table.fileno())
+        assert allocated(files) > LAYOUT.reserved_bytes
+        assert [each.snapshot.id for each in await volumes.disks.trim_automatic("pv")] == ["s0", "s1"]
+
+
+async def test_writer_that_fills_the_disk_is_stopped_and_its_neighbour_is_not(host: Path) -> None:
+    async with guarding(volumes := start(host), {"hog": GROWING, "pv": FIXED}, kept_bytes=2 * GIB):
+        hog, files = await create(volumes, "hog"), await create(volumes)
+        await write(files / "row", 1)
+        await volumes.disks.take_periodic("pv")
+        await until(lambda: free(hog) > GIB)
+        while await write(hog / "junk", 5000):
+            pass
+        assert (hog / "junk").stat().st_size > GIB and free(host) > GIB
+        assert await write(files / "table", 256) == 256
+        assert await volumes.disks.trim_automatic("pv") == [] and await volumes.disks.list_snapshots("pv")
+        (hog / "junk").unlink()
+        sync_file_system(hog)
+        await until(lambda: free(host) > 3 * GIB and free(hog) > 512 * MIB)
+
+
+async def test_space_that_a_pod_preallocates_counts_as_taken(host: Path) -> None:
+    async with guarding(volumes := start(host), {"pv": GROWING}, kept_bytes=2 * GIB):
+        files = await create(volumes)
+        await until(lambda: free(files) > GIB)
+        for _ in range(8):
+            if free(files) > 64 * MIB:
+                take_all_but(files / "promised", 32 * MIB)
+            sync_file_system(files)
+            await trio.sleep(2 * space_guard._REVIEW_SECONDS)  # each review may raise the capacity
+        assert GIB < (files / "promised").stat().st_size < 3 * GIB
+
+
+async def test_disk_that_others_fill_gives_no_io_error_even_without_the_worker(host: Path) -> None:
+    async with guarding(volumes := start(host), {"pv": GROWING, "other": FIXED}):
+        both = [await create(volumes), await create(volumes, "other")]
+        await until((host / "state/volumes/.reserve").exists)
+        await volumes.disks.take_periodic("pv")
+        take_all_but(host / "junk", 300 * MIB)
+        await until(lambda: all(free(each) < allocated(each) for each in both))
+        assert await volumes.disks.trim_automatic("pv") == [] and await volumes.disks.list_snapshots("pv")
+    while await write(host / "junk", 1000):
+        pass
+    for files in both:
+        assert await write(files / "table", 1000) >= 20
+        sync_file_system(files)
+        assert thin.is_writable(disk_of(files))
+    (host / "junk").unlink()
+    async with guarding(start(host), {"pv": GROWING, "other": FIXED}):
+        await until(lambda: free(both[0]) > GIB and (host / "state/volumes/.reserve").exists())
+
+
+async def test_volume_shrinks_and_is_reserved_for_replication(host: Path) -> None:
+    files = await create(start(host))
+    disk = disk_of(files)
+    thin.set_capacity(disk, 8 * GIB)
+    thin.set_capacity(disk, GIB)
+    await write(files / "kept", 50)
+    with thin.thickened(disk, LAYOUT.reserved_bytes):
+        assert disk.backing.path.stat().st_size == disk.backing.size_bytes() <= LAYOUT.reserved_bytes + GIB
+        assert free(files) > LAYOUT.size_bytes
+    unmount_below(host / "state")
+    assert ((await create(start(host))) / "kept").read_bytes() == BLOCK * 50
