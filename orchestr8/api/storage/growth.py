@@ -4,6 +4,7 @@ Growth never changes a claim's request, so its manifest can be applied again. Ea
 
     claim   AUTO_GROW, AUTO_GROW_LIMIT          the user; the masters only add a missing AUTO_GROW
     volume  SPACE_REQUEST                       the volume's node
+    volume  SIZE_LIMIT                          the binding controller, while the volume is thin and its claim grows
     node    SPARE_DISK                          that node
     claim   status.allocatedResources.storage   the binding controller: the size that it has granted
 """
@@ -31,12 +32,18 @@ _STEP_BYTES = 256 << 20
 _Bytes = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 
 
-class SpaceRequest(msgspec.Struct, frozen=True, rename="camel"):
-    """The size that a volume should have. Growth starts early, so the volume is not always ``is_nearly_full`` yet."""
+class SpaceRequest(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The size that a volume should have. Growth starts early, so the volume is not always ``is_nearly_full`` yet.
+
+    If the node grows the volume by itself, the size ``is_record`` of its use, and can also fall. ``is_disk_short``
+    means that the volume lacks space because its node's disk does.
+    """
 
     size_bytes: _Bytes
     is_nearly_full: bool = False
     is_full: bool = False
+    is_record: bool = False
+    is_disk_short: bool = False
 
 
 class VolumeSpaceReport(msgspec.Struct, frozen=True):
@@ -82,6 +89,18 @@ def size_limit_bytes(volume: PersistentVolume) -> int:
     """Return the size that a thin volume may have without the masters, or 0 if that is only its capacity."""
     text = volume.metadata.annotations.get(SIZE_LIMIT, "")
     return quantity.memory_bytes(text) if quantity.is_valid(text) else 0
+
+
+def grows_on_node(volume: PersistentVolume) -> bool:
+    """Return whether the volume's node grows it without the masters, so that its capacity only records its use."""
+    return SIZE_LIMIT in volume.metadata.annotations
+
+
+def with_size_limit(volume: PersistentVolume, limit_bytes: int | None) -> PersistentVolume:
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != SIZE_LIMIT}
+    if limit_bytes is not None:
+        annotations[SIZE_LIMIT] = quantity.format_bytes(limit_bytes)
+    return with_metadata(volume, annotations=annotations)
 
 
 def read_request(volume: PersistentVolume) -> SpaceRequest | None:

@@ -162,8 +162,13 @@ class HealthJudge:
                 yield HealthVerdict(DEGRADED, CLAIM_MISSING, f"its claim {name} was deleted", remedy)
         for name, volume in self._volumes():
             if (request := growth.read_request(volume)) and request.is_full:
-                remedy = f"orchestr8 why pvc/{quote(name)} {where}  # then enlarge the claim, or delete files"
-                yield HealthVerdict(DEGRADED, VOLUME_FULL, f"the volume of claim {name} is full", remedy)
+                cause, fix = f"the volume of claim {name} is full", "enlarge the claim, or delete files"
+                if request.is_disk_short:
+                    cause, fix = f"{cause}, because its node has too little free disk space", "free space on the node"
+                elif request.is_record:
+                    fix = "raise the limit that it names, or delete files"
+                remedy = f"orchestr8 why pvc/{quote(name)} {where}  # then {fix}"
+                yield HealthVerdict(DEGRADED, VOLUME_FULL, cause, remedy)
 
     def _pod_findings(self) -> Iterator[HealthVerdict]:
         """Databases come first, because an application often fails without its database."""

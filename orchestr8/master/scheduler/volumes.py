@@ -22,7 +22,7 @@ from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_o
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
 from orchestr8.master.scheduler.info import NO_VOLUME_REQUIREMENTS, CsiVolume, UnboundClaim, VolumeRequirements
 from orchestr8.master.volume_rules import matching as rules
-from orchestr8.master.volume_rules.space import second_copy_node
+from orchestr8.master.volume_rules.space import promised_bytes, second_copy_node
 from orchestr8.store.command import Key
 
 STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")
@@ -238,7 +238,7 @@ class VolumeIndex:
     def _count(self, obj: PersistentVolumeClaim | PersistentVolume | None, sign: int) -> None:
         if isinstance(obj, PersistentVolume):
             if storage.is_locally_provisioned(obj):
-                size_bytes = sign * rules.target_layout(obj).reserved_bytes
+                size_bytes = sign * promised_bytes(obj)
                 self._on_disk[storage.node_of(obj)] += size_bytes
                 if node := second_copy_node(obj):
                     self._second_copies[node] += size_bytes

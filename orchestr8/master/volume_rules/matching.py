@@ -1,7 +1,6 @@
 """Match claims, volumes and nodes, for the volume controllers, the scheduler and the API. Pure.
 
-A volume from a built-in provisioner is a directory or a file system on a node. The space that it reserves is
-subtracted from the node's available disk space, so the disk is never overcommitted.
+A volume from a built-in provisioner is a directory or a file system on a node. space.py accounts for its disk space.
 
 Sources: Kubernetes, "Persistent Volumes", "Storage Classes".
 """

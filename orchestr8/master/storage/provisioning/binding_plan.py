@@ -10,7 +10,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.master.policy.namespace_limits.quota_enforcement import QuotaCharges
 from orchestr8.master.state.events import event_name
-from orchestr8.store.plan import PlannedEvent, Update, UpdateQuota, Write
+from orchestr8.store.plan import Create, PlannedEvent, Update, UpdateQuota, Write
 from orchestr8.store.view import View
 
 CONTROLLER_NAME = "persistentvolume-controller"
@@ -28,6 +28,7 @@ class BindingPlan:
         self.writes: list[Write] = []
         self.events: list[PlannedEvent] = []
         self._charged_namespaces: set[str] = set()
+        self._volume_writes: dict[str, int] = {}  # by name, the position in ``writes``
 
     def charge_quotas(self, old: PersistentVolumeClaim, new: PersistentVolumeClaim) -> bool:
         """Charge a new class or size, and return whether the change may be written.
@@ -53,7 +54,19 @@ class BindingPlan:
         if self.view.get(Event, meta.namespace, event_name(report, CONTROLLER_NAME, "")) is None:
             self.events.append(PlannedEvent(claim, type_, reason, message))
 
+    def create_volume(self, volume: PersistentVolume) -> None:
+        self.volumes[volume.metadata.name] = volume
+        self._volume_writes[volume.metadata.name] = len(self.writes)
+        self.writes.append(Create(volume))
+
     def update_volume(self, volume: PersistentVolume) -> None:
-        if volume != self.volumes[volume.metadata.name]:
-            self.volumes[volume.metadata.name] = volume
+        """Plan a change, as part of the volume's earlier write if it has one."""
+        name = volume.metadata.name
+        if volume == self.volumes[name]:
+            return
+        self.volumes[name] = volume
+        if (position := self._volume_writes.get(name)) is None:
+            self._volume_writes[name] = len(self.writes)
             self.writes.append(Update(volume))
+        else:
+            self.writes[position] = Create(volume) if isinstance(self.writes[position], Create) else Update(volume)

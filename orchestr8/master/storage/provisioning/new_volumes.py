@@ -13,10 +13,11 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
-from orchestr8.api.storage.growth import allocated_size
+from orchestr8.api.storage.growth import allocated_size, grows
 from orchestr8.api.storage.host_directory import CONFINED_TO, HostDirectory, host_directory_of
 from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE
 from orchestr8.api.storage.nas import NFS_FINALIZER, NFS_PROVISIONER, OWN_CACHE, NfsExport
+from orchestr8.api.storage.replication import is_replicated_class
 from orchestr8.api.storage.volume import (
     LocalVolumeSource,
     PersistentVolume,
@@ -27,7 +28,7 @@ from orchestr8.api.storage.volume import (
 from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.volume_rules import matching as rules
-from orchestr8.master.volume_rules.space import free_bytes
+from orchestr8.master.volume_rules.space import free_bytes, needed_bytes
 
 
 def find_provisioning_problem(claim: PersistentVolumeClaim) -> str:
@@ -67,10 +68,13 @@ def choose_node(
             f"{subject} create {layout.fs_type} volumes: that needs loop devices and the file "
             "system's tools; see `orchestr8 doctor`"
         )
-    fitting = [each for each in capable if free_bytes(volumes, each) >= layout.reserved_bytes]
+    is_elastic = grows(claim) and not is_replicated_class(storage_class)
+    needed = {each.metadata.name: needed_bytes(layout, each, is_elastic=is_elastic) for each in capable}
+    fitting = [each for each in capable if free_bytes(volumes, each) >= needed[each.metadata.name]]
     if not fitting:
         subject = f"node {only_name} does not have" if only_name else "no node has"
-        return f"{subject} {quantity.format_bytes(layout.reserved_bytes)} free for volumes: see `orchestr8 volume list`"
+        size = quantity.format_bytes(min(needed.values(), default=layout.reserved_bytes))
+        return f"{subject} {size} free for volumes: see `orchestr8 volume list`"
     return max(fitting, key=lambda each: (free_bytes(volumes, each), each.metadata.name))
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport, class_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import StorageClass, class_of
@@ -21,6 +23,7 @@ from orchestr8.master.storage.provisioning.new_volumes import (
 )
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM, find_data_source
 from orchestr8.master.volume_rules import matching as rules
+from orchestr8.master.volume_rules.space import is_thin
 from orchestr8.store.plan import Create
 
 # External provisioners handle only the claims that name them in these annotations. Older ones read the second.
@@ -82,6 +85,8 @@ def _provision_local(
     volume = bound_volume(provision_local_volume(claim, storage_class, chosen, directory), claim, plan.now)
     if is_replicated_class(storage_class):
         volume = with_new_replication(volume, chosen.metadata.name, plan.view.revision)
+    elif growth.grows(claim) and is_thin(layout_of(volume), chosen.status.declared_features):
+        volume = growth.with_size_limit(volume, rules.capacity_bytes(volume))  # the end of the plan raises it
     if clone_from:
         # DIRECTORY_CREATED stops the node from creating an empty directory in place of the copy.
         marks = {CLONE_FROM: clone_from, storage.DIRECTORY_CREATED: "yes"}
@@ -90,8 +95,7 @@ def _provision_local(
     else:
         message = f"Successfully provisioned volume {volume.metadata.name}"
         plan.record_event(claim, "Normal", "ProvisioningSucceeded", message)
-    plan.volumes[volume.metadata.name] = volume
-    plan.writes.append(Create(volume))
+    plan.create_volume(volume)
     return claim if clone_from else bound_claim(claim, volume)
 
 

@@ -9,6 +9,7 @@ from orchestr8.api.cluster.limit_range import LimitRange
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.fields import change
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
@@ -29,10 +30,11 @@ from orchestr8.master.storage.provisioning.bindings import (
     with_phase,
 )
 from orchestr8.master.storage.provisioning.provisioners import provision, provision_copy
-from orchestr8.master.storage.provisioning.volume_expansion import expand, with_resizing
-from orchestr8.master.storage.provisioning.volume_growth import choose_class, grant_growth
+from orchestr8.master.storage.provisioning.size_limits import with_size_limits
+from orchestr8.master.storage.provisioning.volume_expansion import expand, resizing_since, with_resizing
+from orchestr8.master.storage.provisioning.volume_growth import choose_class, follow_use, grant_growth, has_record
 from orchestr8.master.storage.snapshots import objects as snapshots
-from orchestr8.master.storage.snapshots.sources import CLONE_FROM
+from orchestr8.master.storage.snapshots.sources import CLONE_FROM, is_settled
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, Update
@@ -82,18 +84,19 @@ class _Binder:
         self._default_class = rules.default_class(self._plan.classes.values())
 
     def plan(self) -> Plan:
-        for claim in sorted(self._plan.view.list(PersistentVolumeClaim), key=_age):
-            if claim.metadata.deletion_timestamp is None:
-                self._sync_claim(claim)
+        stored = sorted(self._plan.view.list(PersistentVolumeClaim), key=_age)
+        claims = [each if each.metadata.deletion_timestamp else self._sync_claim(each) for each in stored]
+        for volume in with_size_limits(self._plan.view, claims, list(self._plan.volumes.values())):
+            self._plan.update_volume(volume)
         return Plan(tuple(self._plan.writes), tuple(self._plan.events))
 
-    def _sync_claim(self, stored: PersistentVolumeClaim) -> None:
+    def _sync_claim(self, stored: PersistentVolumeClaim) -> PersistentVolumeClaim:
         claim = stored
         if class_of(claim) is None and not claim.spec.volume_name and (default := self._default_class) is not None:
             is_open = rules.awaits_class(claim, default)
             claim = self._choose_class(claim, default) if is_open else rules.with_class(claim, default.metadata.name)
             if class_of(claim) is None:
-                return
+                return claim
         if self._needs_own_volume(claim):
             message = "the restored data gets a volume of its own, because no pod has used the directory yet"
             self._plan.record_event(claim, "Normal", "Provisioning", message)
@@ -101,6 +104,7 @@ class _Binder:
         claim = self._bind_to_named_volume(claim) if claim.spec.volume_name else self._find_or_provision(claim)
         if claim != stored:
             self._plan.writes.append(Update(claim))
+        return claim
 
     def _needs_own_volume(self, claim: PersistentVolumeClaim) -> bool:
         """Only a pod proves the right to a node's directory, and none is created before such a restore ends."""
@@ -197,6 +201,8 @@ class _Binder:
                 message = "only volumes of the built-in provisioners grow by themselves: raise the claim's request"
                 self._plan.record_event(claim, "Warning", "VolumeGrowthUnsupported", message)
             return claim
+        if self._follows_use(claim, volume):
+            return self._record_use(claim, volume)
         granted = grant_growth(self._plan.view, claim, volume, self._plan.volumes.values())
         if growth.allocated_bytes(granted) <= rules.capacity_bytes(volume):
             claim = granted
@@ -212,6 +218,20 @@ class _Binder:
         if updated.spec.capacity != volume.spec.capacity:
             claim = bound_claim(claim, updated)
         return with_resizing(claim, updated, self._plan.now)
+
+    def _follows_use(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> bool:
+        """A resize comes first, and so does counting the size that a restore or move has given the volume."""
+        is_counted = growth.allocated_bytes(claim) == rules.capacity_bytes(volume)
+        is_resizing = rules.GROW_TO in volume.metadata.annotations or resizing_since(claim) is not None
+        return growth.grows(claim) and has_record(volume) and is_settled(volume) and is_counted and not is_resizing
+
+    def _record_use(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
+        sized = follow_use(self._plan.view, claim, volume, self._plan.volumes.values())
+        if sized == claim or not self._plan.charge_quotas(claim, sized):
+            return claim
+        volume = change(volume, spec=change(volume.spec, capacity={"storage": growth.allocated_size(sized)}))
+        self._plan.update_volume(volume)
+        return bound_claim(sized, volume)
 
 
 def _age(claim: PersistentVolumeClaim) -> tuple[float, str, str]:

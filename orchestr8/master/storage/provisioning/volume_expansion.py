@@ -11,7 +11,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition
-from orchestr8.api.storage.growth import allocated_bytes, allocated_size
+from orchestr8.api.storage.growth import allocated_bytes, allocated_size, grows_on_node
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, node_of
@@ -79,8 +79,9 @@ def _space_problem(
     if volume_export(volume) is not None:
         return ""
     requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=allocated_bytes(claim))
-    extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
     holders = [node for node in nodes if volume_space.is_stored_on(volume, node)]
+    needed = (volume_space.needed_bytes(requested, node, is_elastic=grows_on_node(volume)) for node in holders)
+    extra_bytes = max(needed, default=requested.reserved_bytes) - volume_space.promised_bytes(volume)
     full = [node.metadata.name for node in holders if volume_space.free_bytes(all_volumes, node) < extra_bytes]
     if extra_bytes <= 0 or (holders and not full):
         return ""

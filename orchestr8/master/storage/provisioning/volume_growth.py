@@ -14,7 +14,7 @@ from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, VolumeResourceRequirements
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
-from orchestr8.api.storage.replication import is_replicated_class
+from orchestr8.api.storage.replication import is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.well_known import AUTO_GROW_LIMIT
 from orchestr8.master.policy.namespace_limits import limit_ranges
@@ -25,12 +25,21 @@ from orchestr8.store.view import View
 
 _MIB = 1 << 20
 _STEP_BYTES_MIN = 32 * _MIB  # a smaller step is not worth a resize
-_FIRST_SIZE_BYTES = 512 * _MIB  # a smaller volume would have to grow before its first write
+_FIRST_SIZE_BYTES = 512 * _MIB  # a smaller volume that is not thin would have to grow before its first write
 
 
 class GrowthObstacle(NamedTuple):
     cause: str
     remedy: str
+
+
+def disk_obstacle(claim: PersistentVolumeClaim, node: str) -> GrowthObstacle:
+    meta = claim.metadata
+    return GrowthObstacle(
+        f"node {node} has too little free disk space",
+        f"orchestr8 volume list --deleted  # free space on {node}, for example with `orchestr8 volume purge`, or run "
+        f"`orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE --stop-pods`",
+    )
 
 
 @dataclass(frozen=True)
@@ -48,6 +57,7 @@ class SizeLimits:
     nodes: Sequence[Node]
     other_volumes: Collection[PersistentVolume]
     held_bytes: int = 0
+    is_replicated: bool = False
 
     def obstacle(self, size_bytes: int) -> GrowthObstacle | None:
         """Return what keeps the claim from having this size, or None."""
@@ -56,16 +66,16 @@ class SizeLimits:
             return found
         if problem := QuotaCharges(self.view).charge(self.stored, sized):
             return GrowthObstacle(problem, f"orchestr8 edit resourcequota -n {meta.namespace}  # raise the quota")
-        needed_bytes = VolumeLayout(fs_type=self.fs_type, size_bytes=size_bytes).reserved_bytes
+        layout = VolumeLayout(fs_type=self.fs_type, size_bytes=size_bytes)
         for node in self.nodes:
-            if needed_bytes > self._room_bytes(node):
-                name = node.metadata.name
-                return GrowthObstacle(
-                    f"node {name} has too little free disk space",
-                    f"orchestr8 volume list --deleted  # free space on {name}, for example with `orchestr8 volume "
-                    f"purge`, or run `orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE "
-                    "--stop-pods`",
-                )
+            if not volume_space.is_thin(layout, node.status.declared_features) or self.is_replicated:
+                fits = layout.reserved_bytes <= self._room_bytes(node)
+            elif growth.grows(self.claim):
+                fits = size_bytes <= rules.disk_bytes(node)
+            else:
+                fits = layout.reserved_bytes <= volume_space.free_bytes(self.other_volumes, node)
+            if not fits:
+                return disk_obstacle(self.claim, node.metadata.name)
         return None
 
     def largest(self, size_bytes: int, wanted_bytes: int) -> int:
@@ -124,7 +134,9 @@ def _unreserved_bytes(volume: PersistentVolume) -> int:
     """Return the space that a file system has been granted, but has not taken from its node's disk yet."""
     target = rules.target_layout(volume)
     is_created = storage.DIRECTORY_CREATED in volume.metadata.annotations
-    return target.reserved_bytes - (layout_of(volume).reserved_bytes if is_created else 0) if target.fs_type else 0
+    if not target.fs_type or growth.grows_on_node(volume):
+        return 0
+    return target.reserved_bytes - (layout_of(volume).reserved_bytes if is_created else 0)
 
 
 def with_allocation(claim: PersistentVolumeClaim, size_bytes: int) -> PersistentVolumeClaim:
@@ -142,7 +154,28 @@ def limits_in_place(
     layout = layout_of(volume)
     nodes = [node for node in view.list(Node) if volume_space.is_stored_on(volume, node)]
     others = [each for each in volumes if each.metadata.name != volume.metadata.name]
-    return SizeLimits(view, claim, claim, layout.fs_type, nodes, others, layout.reserved_bytes)
+    is_replicated = read_replication(volume) is not None
+    return SizeLimits(view, claim, claim, layout.fs_type, nodes, others, layout.reserved_bytes, is_replicated)
+
+
+def has_record(volume: PersistentVolume) -> bool:
+    """Return whether the volume's node grows it by itself, and has reported its use."""
+    request = growth.read_request(volume)
+    is_recorded = request is not None and request.is_record
+    return is_recorded and growth.grows_on_node(volume) and read_replication(volume) is None
+
+
+def follow_use(
+    view: View, claim: PersistentVolumeClaim, volume: PersistentVolume, volumes: Collection[PersistentVolume]
+) -> PersistentVolumeClaim:
+    """Return the claim with the size that its volume uses, at least its request, and within its limits."""
+    size_bytes, requested_bytes = growth.allocated_bytes(claim), rules.requested_bytes(claim)
+    used_bytes = volume_space.recorded_use_bytes(volume)
+    if used_bytes > size_bytes:
+        return with_allocation(claim, limits_in_place(view, claim, volume, volumes).largest(size_bytes, used_bytes))
+    if max(used_bytes, requested_bytes) == size_bytes:
+        return claim
+    return with_allocation(change(claim, status=change(claim.status, allocated_resources={})), used_bytes)
 
 
 def grant_growth(
@@ -153,7 +186,9 @@ def grant_growth(
         return claim
     size_bytes, request = rules.capacity_bytes(volume), growth.read_request(volume)
     claim = with_allocation(claim, size_bytes)  # a restore or move may have enlarged the volume
-    if request is None or request.size_bytes <= size_bytes or rules.GROW_TO in volume.metadata.annotations:
+    if request is None or request.is_record or request.size_bytes <= size_bytes:
+        return claim
+    if rules.GROW_TO in volume.metadata.annotations:
         return claim
     return with_allocation(claim, limits_in_place(view, claim, volume, volumes).largest(size_bytes, request.size_bytes))
 
@@ -180,11 +215,14 @@ def choose_class(
         )
     if not layout.features <= set(node.status.declared_features):
         return ClassChoice(plain, f"node {name} cannot create btrfs volumes: see `orchestr8 doctor`")
-    if growth.spare_disk_bytes(node) is None:
+    is_thin = volume_space.is_thin(layout, node.status.declared_features)
+    if not is_thin and growth.spare_disk_bytes(node) is None:
         return ClassChoice(plain, f"node {name} does not report its free space")
     chosen = growth.with_growth(rules.with_class(claim, storage.DISK_CLASS))
     limits = SizeLimits(view, claim, chosen, BTRFS, (node,), volumes)
-    size_bytes = max(layout.size_bytes, _FIRST_SIZE_BYTES) if growth.grows(chosen) else layout.size_bytes
+    size_bytes = (
+        max(layout.size_bytes, _FIRST_SIZE_BYTES) if growth.grows(chosen) and not is_thin else layout.size_bytes
+    )
     if (obstacle := limits.obstacle(size_bytes)) is not None:
         return ClassChoice(plain, obstacle.cause)
     return ClassChoice(with_allocation(chosen, size_bytes))

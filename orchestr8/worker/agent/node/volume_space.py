@@ -1,17 +1,21 @@
-"""Asks the masters for more space before a growing volume fills up. Reports full volumes and spare space."""
+"""Reports spare disk space, full volumes, and the use of the thin volumes that this node grows by itself.
+
+For any other growing volume, it asks the masters for more space before the volume fills up.
+"""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
 
+import msgspec
 import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import SpaceReportParams, SpaceRequest, VolumeSpaceReport
-from orchestr8.api.storage.layout import DISK_FEATURE, layout_of
+from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE, VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
@@ -24,7 +28,8 @@ from orchestr8.worker.agent.storage.space_policy import kept_bytes
 
 _MIB = 1 << 20
 _HEADROOM_BYTES_MIN, _HEADROOM_BYTES_MAX = 512 * _MIB, 4096 * _MIB
-_FULL_BYTES = 16 * _MIB
+_FULL_BYTES, _LOW_BYTES = 16 * _MIB, 256 * _MIB
+_UNRECORDED_BYTES = 128 * _MIB  # even the smallest file system holds this much
 _SAMPLE_SECONDS, _REVIEW_SECONDS, _CALL_SECONDS = 0.25, 5.0, 5.0
 _SAMPLES = 12  # the last three seconds
 _LOOKAHEAD = 2  # the headroom lasts this many times as long as the samples
@@ -44,6 +49,41 @@ def space_request(size_bytes: int, space: FreeSpace, written_bytes: int) -> Spac
     return SpaceRequest(wanted_bytes, space.available_bytes < space.total_bytes // 5, _is_full(space))
 
 
+def use_record(limit_bytes: int, space: FreeSpace, recorded_bytes: int) -> SpaceRequest:
+    """Return the report on a thin volume that may grow to the limit. Each report is a write, so its size is coarse."""
+    shortage, needed_bytes = _shortage(limit_bytes, space), space.total_bytes - space.available_bytes
+    if shortage.is_nearly_full and not shortage.is_disk_short:
+        needed_bytes = max(needed_bytes, limit_bytes + _LOW_BYTES)  # a quota may have more than this claim's share
+    if needed_bytes < _UNRECORDED_BYTES:
+        recorded_bytes = 0
+    elif not needed_bytes <= recorded_bytes <= needed_bytes * 5 // 4 + _HEADROOM_BYTES_MIN:
+        recorded_bytes = growth.round_size(needed_bytes * 9 // 8)
+    return msgspec.structs.replace(shortage, size_bytes=recorded_bytes, is_record=True)
+
+
+def fixed_request(size_bytes: int, space: FreeSpace) -> SpaceRequest | None:
+    """Return the report on a volume of a fixed size, which asks for no more space."""
+    shortage = _shortage(size_bytes, space)
+    return shortage if shortage.is_full or shortage.is_disk_short else None
+
+
+def _shortage(limit_bytes: int, space: FreeSpace) -> SpaceRequest:
+    """A thin volume stays below its limit while it has room to spare, and otherwise only for lack of disk space."""
+    if space.is_thin and space.total_bytes + _FULL_BYTES < _with_metadata(limit_bytes):
+        is_full = space.available_bytes < _FULL_BYTES
+        is_low = is_full or space.available_bytes < min(space.total_bytes // 5, _LOW_BYTES)
+        return SpaceRequest(limit_bytes, is_low, is_full, is_disk_short=is_low)
+    return SpaceRequest(limit_bytes, space.available_bytes < space.total_bytes // 5, _is_full(space))
+
+
+def _with_metadata(size_bytes: int) -> int:
+    return VolumeLayout(fs_type=BTRFS, size_bytes=size_bytes).reserved_bytes
+
+
+def _limit_bytes(volume: PersistentVolume) -> int:
+    return max(growth.size_limit_bytes(volume), layout_of(volume).size_bytes)
+
+
 def _is_full(space: FreeSpace) -> bool:
     """Writes fail before the last byte is used: PostgreSQL, for one, needs room for a whole WAL segment."""
     return space.available_bytes < min(space.total_bytes // 50, _FULL_BYTES)
@@ -61,13 +101,6 @@ def _is_in_place(volume: PersistentVolume) -> bool:
     return bool(layout_of(volume).fs_type) and storage.BUSY not in volume.metadata.annotations
 
 
-def _report_if_full(volume: PersistentVolume, space: FreeSpace) -> VolumeSpaceReport | None:
-    """A volume of a fixed size asks for no more space."""
-    request = SpaceRequest(layout_of(volume).size_bytes, is_nearly_full=True, is_full=True) if _is_full(space) else None
-    is_known = request == growth.read_request(volume)
-    return None if is_known else VolumeSpaceReport(volume.metadata.name, volume.metadata.uid, request)
-
-
 class SpaceReporter:
     """Compares its measurements with the assignments, and repeats a report until they reflect it."""
 
@@ -75,8 +108,9 @@ class SpaceReporter:
         self._context = context
         self._connection = connection
         self._changed = Wakeup()
-        self._used: dict[str, deque[int]] = {}  # the recent samples of each growing volume
+        self._used: dict[str, deque[int]] = {}  # the recent samples of each volume that only the masters can grow
         self._reviewed_at = float("-inf")
+        self._is_urgent = False
 
     def changed(self) -> None:
         self._changed.set()
@@ -93,7 +127,7 @@ class SpaceReporter:
                 get_logger().warning("failed to measure free space", why=error.message)
                 await trio.sleep(_REVIEW_SECONDS)
             earliest = next_tick(_SAMPLE_SECONDS)
-            if not self._used:
+            if not self._is_urgent:
                 with trio.move_on_at(next_tick(_REVIEW_SECONDS)):
                     await self._changed.wait()
             await trio.sleep_until(earliest)
@@ -103,19 +137,15 @@ class SpaceReporter:
         node = assignments.node(self._context.settings.node_name)
         if node is None:
             return
-        growing = {each.metadata.name: each for each in assignments.volumes() if self._grows(each)}
-        self._used = {name: self._used.get(name, deque(maxlen=_SAMPLES)) for name in growing}
+        volumes = {each.metadata.name: each for each in assignments.volumes() if _is_in_place(each)}
+        self._used = {name: used for name, used in self._used.items() if name in volumes}
         is_review = trio.current_time() - self._reviewed_at >= _REVIEW_SECONDS
-        fixed = {}
         if is_review:
             self._reviewed_at = trio.current_time()
-            fixed = {e.metadata.name: e for e in assignments.volumes() if _is_in_place(e) and not self._grows(e)}
-        disk, spaces = await host.free_space(growing | fixed)
-        found = (
-            self._report_on(growing[name], space, is_review) if name in growing else _report_if_full(fixed[name], space)
-            for name, space in spaces.items()
-        )
-        reports = list(filter(None, found))
+        urgent = [name for name, each in volumes.items() if name in self._used or self._waits_for_masters(each)]
+        self._is_urgent = bool(urgent)
+        disk, spaces = await host.free_space(volumes if is_review else urgent)
+        reports = list(filter(None, (self._report_on(volumes[name], each, is_review) for name, each in spaces.items())))
         reported_bytes = growth.spare_disk_bytes(node)
         spare_bytes = spare_to_report(disk, assignments.settings().spec.nodes, reported_bytes)
         if reports or spare_bytes != reported_bytes:
@@ -123,15 +153,26 @@ class SpaceReporter:
 
     def _grows(self, volume: PersistentVolume) -> bool:
         claim = self._context.assignments().claim_of(volume)
-        return _is_in_place(volume) and claim is not None and growth.grows(claim)
+        return claim is not None and growth.grows(claim)
+
+    def _waits_for_masters(self, volume: PersistentVolume) -> bool:
+        """Return whether a fast writer could reach the volume's limit between two reviews."""
+        return self._grows(volume) and _limit_bytes(volume) - layout_of(volume).size_bytes < _HEADROOM_BYTES_MAX
 
     def _report_on(self, volume: PersistentVolume, space: FreeSpace, is_review: bool) -> VolumeSpaceReport | None:
         """Report a new request at once. Revise an open one only at a review, because each report is a write."""
         meta, size_bytes, stored = volume.metadata, layout_of(volume).size_bytes, growth.read_request(volume)
-        used = self._used[meta.name]
-        used.append(space.total_bytes - space.available_bytes)
-        request = space_request(size_bytes, space, used[-1] - min(used))
-        is_new = request is not None and (stored is None or stored.size_bytes <= size_bytes)
+        used = self._used.pop(meta.name, deque(maxlen=_SAMPLES))
+        if not self._grows(volume):
+            request, is_new = fixed_request(size_bytes, space), False
+        elif space.is_thin and growth.grows_on_node(volume):
+            recorded_bytes = stored.size_bytes if stored is not None and stored.is_record else 0
+            request = use_record(_limit_bytes(volume), space, recorded_bytes)
+            is_new = request.size_bytes > recorded_bytes
+        else:
+            used.append(space.total_bytes - space.available_bytes)
+            self._used[meta.name], request = used, space_request(size_bytes, space, used[-1] - min(used))
+            is_new = request is not None and (stored is None or stored.is_record or stored.size_bytes <= size_bytes)
         return VolumeSpaceReport(meta.name, meta.uid, request) if is_new or (is_review and request != stored) else None
 
     async def _send(self, params: SpaceReportParams) -> None:
