@@ -1,4 +1,4 @@
-"""Check whether a node's file system can reserve the space of ``disk`` and ``replicated`` volumes. Pure."""
+"""Check whether a node's file system can reserve space, which protects volumes from a full disk. Pure."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ def check_volume_space(name: str, store: VolumeStoreFacts) -> CheckResult:
         why = f"the btrfs subvolume that holds {store.directory} has snapshots, which keep every overwritten block"
         remedy = f"move {store.directory} to a subvolume that gets no snapshots, or set worker.volume_group"
     else:
-        return CheckResult(_CHECK, "reserved")
-    cause = f"node {name} cannot reserve space for volumes: {why}. If that disk fills up, their writes fail"
+        return CheckResult(_CHECK, "can be reserved")
+    risk = "If another program fills that disk, they get I/O errors and stop until it has room again"
+    cause = f"node {name} cannot reserve space for volumes: {why}. {risk}"
     problem = Problem(
         reason="VolumeSpaceNotReserved", cause=cause, hurts=f"node {name}", remedy=remedy, hosts=(name,), lasting=True
     )
-    return CheckResult(_CHECK, "not reserved", (problem,))
+    return CheckResult(_CHECK, "cannot be reserved", (problem,))

@@ -115,6 +115,12 @@ class FakeVolumes:
     def problems(self) -> dict[str, str]:
         return {}
 
+    async def find_read_only(self) -> frozenset[str]:
+        return frozenset()
+
+    async def remount(self, name: str) -> None:
+        raise VolumeFailed("this node has no volumes of the class disk")
+
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
         return (TRASH_FEATURE,)

@@ -50,8 +50,17 @@ async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[
             event=lambda regarding, kind, reason, message, purged=None: sent.append((kind, reason)),
         ),
     )
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(DiskKeeper(context).run)
+    has_begun = trio.Event()
+
+    class Keeper(DiskKeeper):
+        async def _snapshot_if_due(self, volume: storage.PersistentVolume) -> None:
+            await super()._snapshot_if_due(volume)
+            has_begun.set()
+
+    bounds = {"pv": VolumeBounds(layout.reserved_bytes, layout.reserved_bytes)}
+    async with guarding(volumes, bounds), trio.open_nursery() as nursery:
+        nursery.start_soon(Keeper(context).run)
+        await has_begun.wait()  # during a snapshot, a full btrfs fails writes with EAGAIN instead of ENOSPC
         yield sent
         nursery.cancel_scope.cancel()
 

@@ -28,6 +28,7 @@ from orchestr8.api.well_known import (
     HOSTNAME_LABEL,
     INSTANCE_TYPE_LABEL,
     OS_LABEL,
+    READ_ONLY_VOLUME_CONDITION,
     REBOOT_REQUIRED,
     REGION_LABEL,
     ZONE_LABEL,
@@ -36,6 +37,9 @@ from orchestr8.errors import Cause, Invalid
 from orchestr8.util.addresses import unicast_address
 from orchestr8.util.clock import to_seconds
 
+_TEMPORARY_CONDITIONS = frozenset(
+    {DISK_FILLING_CONDITION, READ_ONLY_VOLUME_CONDITION, DRIVER_PROBLEM_CONDITION, REBOOT_REQUIRED, AUTOMATIC_UPDATES}
+)
 _PLATFORM_LABELS = (OS_LABEL, ARCHITECTURE_LABEL)
 _PATH_CHARS_MAX = 1_024
 _DEVICE_RESOURCES_MAX = 256
@@ -114,8 +118,7 @@ def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeSta
     A worker that has just started does not report its overlay yet, so the old one is kept. Its keys are still in use,
     and without them the other nodes would tear down its tunnels. The lists of CSI volumes have other writers.
     """
-    temporary = {DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION, REBOOT_REQUIRED, AUTOMATIC_UPDATES}
-    ended = temporary - {each.type for each in new.conditions}
+    ended = _TEMPORARY_CONDITIONS - {each.type for each in new.conditions}
     conditions = {condition.type: condition for condition in old.conditions if condition.type not in ended}
     for condition in new.conditions:
         conditions[condition.type] = _with_transition_time(conditions.get(condition.type), condition, now)

@@ -327,6 +327,7 @@ class _Agent:
         start("volume cleanup", node.volume_cleanup.run)
         start("volume growth", node.space.run)
         start("the space of thin volumes", node.snapshots.guard_space)
+        start("read-only volumes", node.read_only_volumes.run)
         start("snapshot cleanup", node.snapshots.run)
         start("image prefetching", node.prefetcher.run)
         start("the volume trash", node.trash.run)

@@ -35,6 +35,7 @@ from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
 from orchestr8.worker.agent.node.loaded_rules import LoadedRules
 from orchestr8.worker.agent.node.network import NodeNetwork, NodeNetworkReport
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
+from orchestr8.worker.agent.node.read_only_volumes import ReadOnlyVolumes
 from orchestr8.worker.agent.node.request_holds import RequestHolds
 from orchestr8.worker.agent.node.request_log import RequestLog
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
@@ -215,6 +216,7 @@ class NodeComponents:
             on_change,
             disk_due,
         )
+        self.read_only_volumes = ReadOnlyVolumes(context, on_change, core.notify_pod)
         self.newest_images = NewestImages(runtime.images, assignments, on_change=on_change)
         self.runtime_health = RuntimeHealth(runtime, clock, on_change=on_change)
         self.status = NodeStatusManager(
@@ -226,7 +228,7 @@ class NodeComponents:
             pressures=lambda: self.eviction.conditions,
             network=networking.report,
             newest=self.newest_images.report,
-            disk_conditions=lambda: self.disk.conditions,
+            disk_conditions=lambda: (*self.disk.conditions, *self.read_only_volumes.conditions),
             woken=core.status_due,
         )
         self.credentials = PodCredentials(host, clock, core.connection)
@@ -240,6 +242,7 @@ class NodeComponents:
             volumes=PodVolumes(
                 host, runtime, context.outbox, assignments, core.allocatable, self.credentials, core.plugins
             ),
+            volume_refusal=self.read_only_volumes.refusal,
             plugins=core.plugins,
             devices=devices,
             deleted_logs=self.deleted_logs,

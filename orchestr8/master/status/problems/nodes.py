@@ -14,7 +14,7 @@ from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.well_known import DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION
+from orchestr8.api.well_known import DISK_FILLING_CONDITION, DRIVER_PROBLEM_CONDITION, READ_ONLY_VOLUME_CONDITION
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HeartbeatTimes
@@ -41,6 +41,7 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         if is_silent(node):
             continue
         yield from _slow_runtime(node)
+        yield from _read_only_volumes(node)
         yield from _under_pressure(node)
         yield from _driver_problems(node)
         yield from _network_problems(node, encrypted)
@@ -103,6 +104,20 @@ def _slow_runtime(node: Node) -> Iterator[Problem]:
             remedy="top  # shows whether the host is overloaded",
             hosts=(name,),
             since=runtime.last_transition_time,
+        )
+
+
+def _read_only_volumes(node: Node) -> Iterator[Problem]:
+    name, condition = node.metadata.name, find_condition(node, READ_ONLY_VOLUME_CONDITION)
+    if condition is not None:
+        yield Problem(
+            reason="VolumeReadOnly",
+            cause=f"on node {name}, {condition.message}. The node mounts it again as soon as it can",
+            hurts=f"node {name}",
+            remedy="df -h  # then free some space; if there is enough, `dmesg` shows the error",
+            severity=FAILURE,
+            hosts=(name,),
+            since=condition.last_transition_time,
         )
 
 

@@ -47,6 +47,7 @@ _WAITING = {
     "InvalidImageName": ("the image name is invalid", True),
     "ImageInspectError": ("failed to inspect the image", False),
     "CreateContainerConfigError": ("the configuration is invalid or refers to a missing object", False),
+    "VolumeNotReady": ("cannot start yet", False),
     "CreateContainerError": ("failed to create the container", False),
     "RunContainerError": ("failed to start the container", False),
 }

@@ -66,6 +66,8 @@ class CreateStep:
     async def create(self, pod: Pod, step: decision.CreateContainer, observed: ObservedPod) -> ObservedChange:
         container, sandbox = container_order.step_container(pod, step.container), observed.sandbox
         assert sandbox is not None  # sync.py never creates a container without a sandbox
+        if refusal := self._node.volume_refusal(pod):
+            return self._record_problem(pod, container.name, "VolumeNotReady", refusal)
         try:
             paths = {**observed.paths, **await self._node.volumes.image_paths(pod, container, sandbox)}
             await fill_from_kept(self._context, pod, container, paths)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.outbox import PodName
@@ -22,10 +23,12 @@ class NodeResources:
 
     ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
     allocatable resources. ``wait_until_unused(pod)`` returns when no node sends requests to a deleted pod.
+    ``volume_refusal(pod)`` returns why a volume keeps the pod's containers from starting, or "".
     """
 
     images: ImageManager
     volumes: PodVolumes
+    volume_refusal: Callable[[Pod], str]
     plugins: PluginManager
     devices: DeviceManager
     deleted_logs: DeletedLogs

@@ -212,10 +212,10 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, files=files).with_immediate_retry()
 
     def with_immediate_retry(self) -> ObservedPod:
-        """Cancel the backoff of problems that were caused by missing configuration."""
+        """Cancel the backoff of problems that were caused by missing configuration or a volume."""
         problems = {
             name: msgspec.structs.replace(problem, retry_at=0.0)
-            if problem.reason == "CreateContainerConfigError"
+            if problem.reason in ("CreateContainerConfigError", "VolumeNotReady")
             else problem
             for name, problem in self.problems.items()
         }

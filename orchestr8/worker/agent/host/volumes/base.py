@@ -279,6 +279,14 @@ class VolumeHost(Protocol):
         """Return the real path of a volume's files, creating the directory if ``make`` is set. Raises VolumeFailed."""
         ...
 
+    async def find_read_only(self) -> frozenset[str]:
+        """Return the thin volumes that a failed write has turned read-only. This is cheap."""
+        ...
+
+    async def remount(self, name: str) -> None:
+        """Kill the containers of a read-only volume, and mount it again. Raises VolumeFailed until that is possible."""
+        ...
+
     async def remove(self, origin: TrashOrigin) -> None:
         """Move the data of ``origin.volume`` to the trash, if it exists. Raises VolumeFailed."""
         ...

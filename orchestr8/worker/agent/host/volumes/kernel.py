@@ -72,6 +72,13 @@ def mounted_below(directory: Path) -> list[str]:
     return [os.fsdecode(each.point) for each in _mount_table() if (each.point + b"/").startswith(prefix)]
 
 
+def read_only_below(directory: Path) -> list[str]:
+    """Return the mount points under a directory whose whole file system is read-only."""
+    prefix = os.fsencode(directory) + b"/"
+    found = (each for each in _mount_table() if each.point.startswith(prefix))
+    return [os.fsdecode(each.point) for each in found if each.rest.rpartition(b" ")[2].startswith(b"ro")]
+
+
 def mounts_of(device: str, process: str = "self", root: str = "/") -> list[str]:
     """Return where a process has the device's directory ``root``, or any below it, in the order they were mounted."""
     source, prefix = os.fsencode(device), os.fsencode(root)
@@ -141,6 +148,11 @@ def _unescaped(path: bytes) -> bytes:
 def sync(directory: int) -> None:
     """Flush the file system that contains an open directory to disk. Raises OSError."""
     checked(libc.syncfs(directory), "")
+
+
+def allocate(descriptor: int, start: int, size_bytes: int) -> None:
+    """Raises OSError. posix_fallocate(3) may write zeros instead, which would race with another writer."""
+    checked(libc.fallocate(descriptor, 0, ctypes.c_int64(start), ctypes.c_int64(size_bytes)), "")
 
 
 def punch_hole(descriptor: int, start: int, size_bytes: int) -> None:

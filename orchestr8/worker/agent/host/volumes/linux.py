@@ -31,7 +31,7 @@ from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.util.trees import disk_bytes, is_empty_directory
 from orchestr8.util.user_namespace import mapped_ids
-from orchestr8.worker.agent.host.volumes import archive, freezer, handover, image_files, kernel
+from orchestr8.worker.agent.host.volumes import archive, freezer, handover, image_files, kernel, read_only
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
     ArchiveReceiver,
@@ -194,6 +194,14 @@ class LinuxVolumes:
         if files.endswith(FILES):
             self.disks.review_space()
         return files
+
+    async def find_read_only(self) -> frozenset[str]:
+        with volume_failures():  # not behind the limiter, which slow volumes can exhaust
+            return await trio.to_thread.run_sync(read_only.find_read_only, self._directories)
+
+    async def remount(self, name: str) -> None:
+        await self._in_thread(read_only.remount, self._directories, self._mounts, name)
+        self.disks.review_space()
 
     async def remove(self, origin: TrashOrigin) -> None:
         self._unfilled_bytes.pop(origin.volume, None)

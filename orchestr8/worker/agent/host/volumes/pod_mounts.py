@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 
 from orchestr8.util.confinement import ConfinedDirectory, leads_outside
@@ -75,6 +76,13 @@ class PodMounts:
             for entry in directory.iterdir():
                 _remove_empty(entry)
             directory.rmdir()
+
+    def remove_mount_points(self, unmounted: Iterable[str]) -> None:
+        """Make a container that was created with one of these fail to start, instead of finding it empty."""
+        for place in map(Path, unmounted):
+            if place.parent.parent == self._mounts.resolve():
+                with contextlib.suppress(OSError, VolumeFailed):
+                    _remove_empty(place)
 
     def pods(self) -> frozenset[str]:
         return frozenset(entry.name for entry in self._mounts.iterdir())

@@ -44,7 +44,8 @@ NO_COMMAND = {
     "the user must choose between changing the pod and changing the node": "VolumeFailoverBlocked",
     "the restore point is gone, and the user must choose the size for the next migration": "RestorePointDeleted",
     "only the user can decide what to delete": """
-        LowOnSpace DiskNotWritable DiskFilling DiskPressure StoreFull NamespaceFillsStore VolumeFull""",
+        LowOnSpace DiskNotWritable DiskFilling DiskPressure StoreFull NamespaceFillsStore VolumeFull
+        VolumeReadOnly""",
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """
         NotificationsFail BackupNotCopied ImageNotChecked ProxyRefusedConfiguration PublicNodeUnreachable

@@ -34,6 +34,11 @@ class HostSpace(NamedTuple):
         return min(self.total_bytes // 40, _RESERVE_BYTES_MAX) // MIB * MIB
 
     @property
+    def affordable_reserve_bytes(self) -> int:
+        """The reserve itself must not cause disk pressure, which evicts pods and deletes trash."""
+        return min(self.reserve_bytes, (self.held_bytes + self.available_bytes - self.kept_bytes) // MIB * MIB)
+
+    @property
     def critical_bytes(self) -> int:
         return min(self.total_bytes // 8, _CRITICAL_BYTES_MAX)
 
@@ -88,7 +93,7 @@ def choose_capacity(usage: Usage, size_bytes: int, limit_bytes: int, room_bytes:
 
 def share_reserve(host: HostSpace, is_active: Mapping[str, bool]) -> dict[str, int]:
     """Return the free space that each volume keeps on a critical disk, where all of it must be allocated."""
-    pool_bytes = host.reserve_bytes + max(host.available_bytes, 0) // 2
+    pool_bytes = host.held_bytes + max(host.available_bytes, 0) // 2  # a reserve that was released may be gone
     weights = {name: _ACTIVE_WEIGHT if active else 1 for name, active in is_active.items()}
     unit_bytes = pool_bytes // max(sum(weights.values()), 1)
     return {name: min(max(weight * unit_bytes, _RUNWAY_BYTES_MIN), RUNWAY_BYTES) for name, weight in weights.items()}

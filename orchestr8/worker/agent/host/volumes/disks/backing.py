@@ -46,7 +46,16 @@ class ImageFile:
         """Allocate the holes in a range, if the host's file system can. Raises OSError."""
         if start < end and self._can_reserve():
             with self.path.open("r+b", buffering=0) as file:
-                os.posix_fallocate(file.fileno(), start, end - start)
+                kernel.allocate(file.fileno(), start, end - start)
+
+    def check_room(self, needed_bytes: int) -> None:
+        """Raise VolumeFailed unless root can write this much into the holes."""
+        status, host = self.path.stat(), os.statvfs(self.path)
+        free_bytes = host.f_bfree * host.f_frsize
+        if free_bytes < min(needed_bytes, status.st_size - status.st_blocks * BLOCK_BYTES):
+            raise VolumeFailed(
+                f"the node's disk has no space left: mounting a volume needs {needed_bytes >> 20} MiB free"
+            )
 
     def punch_holes(self, ranges: Iterable[tuple[int, int]]) -> None:
         """Free the blocks from each start to each end. Raises OSError."""

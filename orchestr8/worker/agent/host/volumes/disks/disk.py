@@ -35,6 +35,7 @@ from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run
 DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
 REPLICA_RECORD = "replica"
+_MOUNT_BYTES = 64 << 20  # to replay the log of a thin volume, and to allocate its smallest runway
 _RECORD, _INCOMPLETE = "disk.json", "incomplete"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees space that may have been reserved.
 # Mixed block groups keep one copy of the metadata, in small nodes, and never run out of space for it before the data.
@@ -170,6 +171,11 @@ class VolumeDisk:
     def is_mounted(self) -> bool:
         return self.mount_point.is_mount()
 
+    @property
+    def is_writable(self) -> bool:
+        """btrfs turns read-only when a write to its device fails. Raises OSError."""
+        return not os.statvfs(self.mount_point).f_flag & os.ST_RDONLY
+
     def has_outdated_layout(self) -> bool | None:
         """Return whether an earlier release created this copy, which may not hold its size, or None if unknown."""
         if isinstance(self.backing, ImageFile) and self.backing.is_copied_on_write():
@@ -190,8 +196,13 @@ class VolumeDisk:
                 "this node's copy of the replicated volume is not the primary: see `orchestr8 volume list`"
             )
         check_is_complete(self.generation)
+        if self.is_thin:
+            self.image.check_room(_MOUNT_BYTES)
         with self.device() as device:
             self.mount_device(device)
+        if self.is_thin and not self.is_writable:
+            unmount_below(self.mount_point)
+            raise VolumeFailed(f"the file system on {device} is read-only until the last process has stopped using it")
 
     def mark_incomplete(self) -> None:
         replace_file(self.generation / _INCOMPLETE, b"")

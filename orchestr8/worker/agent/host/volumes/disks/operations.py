@@ -255,7 +255,7 @@ class LinuxDisks:
     def _trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         with self._directories.lock(volume):
             if (disk := self._mounted_btrfs(volume)) is not None:
-                return self._trimmers[volume].trim(disk)
+                return [] if self._guard.is_about_to_review(disk) else self._trimmers[volume].trim(disk)
             self._trimmers.pop(volume, None)
             return []
 
@@ -280,7 +280,7 @@ class LinuxDisks:
 
     def _mounted_btrfs(self, volume: str) -> VolumeDisk | None:
         disk = self._existing_disk(volume)
-        return disk if disk is not None and disk.fs_type == BTRFS and disk.is_mounted else None
+        return disk if disk is not None and disk.fs_type == BTRFS and disk.is_mounted and disk.is_writable else None
 
     def _existing_disk(self, volume: str) -> VolumeDisk | None:
         if self._directories.exists(volume) and is_disk(generation := self._directories.generation(volume)):

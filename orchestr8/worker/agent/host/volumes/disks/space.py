@@ -44,6 +44,10 @@ def set_terms(disk: VolumeDisk, limit_bytes: int, runway_bytes: int) -> None:
     _terms[disk.generation] = _Terms(limit_bytes, runway_bytes)
 
 
+def has_terms(disk: VolumeDisk) -> bool:
+    return disk.generation in _terms
+
+
 def forget_terms(*, except_of: Collection[VolumeDisk]) -> None:
     for generation in _terms.keys() - {disk.generation for disk in except_of}:
         del _terms[generation]

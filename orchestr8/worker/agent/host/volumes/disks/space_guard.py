@@ -31,7 +31,7 @@ from orchestr8.worker.agent.host.volumes.disks import allowance, space, thin
 from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, Usage
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 
-_RESERVE = ".reserve"
+RESERVE = ".reserve"
 _BUSY_SECONDS, _IDLE_SECONDS, _REVIEW_SECONDS = 0.05, 0.25, 5.0
 _TRIM_SECONDS, _RETRY_SECONDS = 30.0, 1.0
 _ACTIVE_SECONDS, _GROWTH_HALF_LIFE_SECONDS = 600.0, 3600.0
@@ -49,6 +49,7 @@ class _Volume:
 
     ``growth_bytes`` is what it has taken recently. ``loan_bytes`` is the space of its snapshots, which does not count
     against its limit, as of ``loan_usage_bytes``. ``runway_bytes`` is its share of the reserve on a critical disk.
+    ``untrimmed_bytes`` is the unused space that the last trim has left, and ``untrimmable_bytes`` what two have left.
     """
 
     disk: VolumeDisk
@@ -60,6 +61,7 @@ class _Volume:
     loan_usage_bytes: int = 0
     runway_bytes: int = 0
     is_secure: bool = False
+    untrimmed_bytes: int = 0
     untrimmable_bytes: int = 0
     not_before: dict[str, float] = field(default_factory=dict)  # by kind of job; infinite while one runs
 
@@ -73,6 +75,7 @@ class _Volume:
 class SpaceGuard:
     def __init__(self, directories: VolumeDirectories) -> None:
         self.woken = Wakeup()
+        self._is_running = False
         self._directories = directories
         self._volumes: dict[str, _Volume] = {}  # by the name of the image
         self._limiter = trio.CapacityLimiter(math.inf)  # a volume has at most one job of each kind
@@ -81,6 +84,7 @@ class SpaceGuard:
 
     async def run(self, policy: Callable[[], SpacePolicy]) -> None:
         """Run until cancelled. A slow volume delays no other, because each change has its own thread."""
+        self._is_running = True
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._in_thread, self._trim_unmounted)
             while True:
@@ -94,6 +98,10 @@ class SpaceGuard:
                     nursery.start_soon(self._cancel_when_busy, waiting)
                     await self.woken.wait()
                 waiting.cancel()
+
+    def is_about_to_review(self, disk: VolumeDisk) -> bool:
+        """Until then its limit is unknown, and a volume that may still grow can look full."""
+        return self._is_running and disk.is_thin and not space.has_terms(disk)
 
     async def _cancel_when_busy(self, waiting: trio.CancelScope) -> None:
         """Two system-wide counters stand for all volumes, so an idle node measures none of them."""
@@ -147,7 +155,7 @@ class SpaceGuard:
                     continue
                 disk = known.get(generation)
                 disk = disk if disk is not None and disk.backing.path.exists() else VolumeDisk(generation)
-                if not disk.is_thin or not thin.is_writable(disk):
+                if not disk.is_thin or not disk.is_writable:
                     continue
                 name = disk.backing.path.name
                 if name in self._volumes:
@@ -163,7 +171,7 @@ class SpaceGuard:
         return measured
 
     def _measure_host(self, policy: SpacePolicy) -> HostSpace:
-        status, reserve = os.statvfs(self._directories.root), self._directories.root / _RESERVE
+        status, reserve = os.statvfs(self._directories.root), self._directories.root / RESERVE
         total_bytes = status.f_blocks * status.f_frsize
         unwritten_bytes = sum(each.usage.unwritten_bytes for each in self._volumes.values())
         held_bytes = reserve.stat().st_size if reserve.exists() else 0
@@ -171,12 +179,12 @@ class SpaceGuard:
         return HostSpace(total_bytes, available_bytes, policy.kept_bytes(total_bytes), held_bytes)
 
     def _keep_reserve(self, host: HostSpace) -> None:
-        reserve = self._directories.root / _RESERVE
+        reserve = self._directories.root / RESERVE
         if host.is_critical or not self._volumes:
             reserve.unlink(missing_ok=True)
-        elif host.held_bytes < host.reserve_bytes:
+        elif host.held_bytes < host.affordable_reserve_bytes:
             with contextlib.suppress(OSError), reserve.open("ab") as file:
-                os.posix_fallocate(file.fileno(), 0, host.reserve_bytes)
+                os.posix_fallocate(file.fileno(), 0, host.affordable_reserve_bytes)
 
     def _bounds_of(self, volume: _Volume, bounds: Mapping[str, VolumeBounds]) -> VolumeBounds:
         """Data that is being staged, or read from the trash, keeps the size that it was created with."""
@@ -219,6 +227,7 @@ def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, J
         capacity_bytes := allowance.choose_capacity(usage, size_bytes, limit_bytes, room_bytes)
     ) != usage.capacity_bytes:
         jobs["capacity"] = functools.partial(thin.set_capacity, volume.disk, capacity_bytes)
+    volume.untrimmed_bytes = min(volume.untrimmed_bytes, usage.unused_bytes)
     volume.untrimmable_bytes = min(volume.untrimmable_bytes, usage.unused_bytes)
     if usage.is_worth_trimming(volume.untrimmable_bytes):
         jobs["trim"] = functools.partial(_trim, volume)
@@ -227,9 +236,10 @@ def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, J
 
 def _plan_critical(volume: _Volume, runway_bytes: int) -> dict[str, Job]:
     """A runway is given once. Space that the pods free beyond it returns to the node's disk."""
-    volume.runway_bytes = volume.runway_bytes or runway_bytes
     usage = volume.usage
     has_holes = usage.allocated_bytes + _BUSY_BYTES < usage.capacity_bytes
+    given_bytes = 0 if has_holes else min(usage.free_bytes, allowance.RUNWAY_BYTES)  # before the worker restarted
+    volume.runway_bytes = volume.runway_bytes or max(runway_bytes, given_bytes)
     if volume.is_secure and not has_holes and usage.free_bytes <= 2 * volume.runway_bytes:
         return {}
     return {"capacity": functools.partial(_secure, volume)}
@@ -259,7 +269,8 @@ def _trim(volume: _Volume) -> None:
         if not volume.runway_bytes:  # the disk may have become critical since this was planned
             thin.trim(volume.disk)
     with thin.capacity_lock(volume.disk.generation):
-        volume.untrimmable_bytes = thin.measure(volume.disk).unused_bytes
+        left_bytes = thin.measure(volume.disk).unused_bytes  # includes the files that were deleted during the trim
+    volume.untrimmable_bytes, volume.untrimmed_bytes = min(volume.untrimmed_bytes, left_bytes), left_bytes
 
 
 def _secure(volume: _Volume) -> None:

@@ -16,11 +16,12 @@ from pathlib import Path
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.util.atomic_files import sync_directory
+from orchestr8.worker.agent.host.volumes import users
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_replica
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.agent.host.volumes.drbd import record_file, users
+from orchestr8.worker.agent.host.volumes.drbd import record_file
 from orchestr8.worker.agent.host.volumes.drbd.device import DrbdDevice, metadata_bytes
 from orchestr8.worker.agent.host.volumes.replicas import LocalCopy
 

@@ -16,8 +16,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.util.atomic_files import replace_file
+from orchestr8.worker.agent.host.volumes import users
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.drbd import status, users
+from orchestr8.worker.agent.host.volumes.drbd import status
 from orchestr8.worker.agent.host.volumes.drbd.device import RESOURCE_PREFIX, DrbdDevice
 from orchestr8.worker.agent.host.volumes.replicas import PAUSE_AFTER_SECONDS
 

@@ -16,13 +16,13 @@ from msgspec.structs import replace
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT, Replication
 from orchestr8.api.storage.trash_entry import TrashOrigin
-from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.agent.host.volumes import kernel, users
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots, thin
 from orchestr8.worker.agent.host.volumes.disks.backing import LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_disk, is_replica
-from orchestr8.worker.agent.host.volumes.drbd import record_file, status, users
+from orchestr8.worker.agent.host.volumes.drbd import record_file, status
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy

@@ -124,7 +124,7 @@ async def create_nearly_full(root: Path) -> Path:
 
 async def keep_until_space_is_free(root: Path, files: Path) -> list[object]:
     async with keeping(start(root), SMALL) as sent:
-        await until(lambda: not VolumeSpace.of_files(files).is_low)
+        await until(lambda: sent and not VolumeSpace.measure(VolumeDisk(files.parents[2])).is_low)
     return sent
 
 

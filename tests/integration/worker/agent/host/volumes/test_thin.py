@@ -15,7 +15,7 @@ from orchestr8.api.storage.layout import BTRFS, VolumeLayout
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotRequest
 from orchestr8.util.atomic_files import sync_file_system
-from orchestr8.worker.agent.host.volumes.base import VolumeBounds
+from orchestr8.worker.agent.host.volumes.base import VolumeBounds, VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, loop, space_guard, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
@@ -203,7 +203,7 @@ async def test_disk_that_others_fill_gives_no_io_error_even_without_the_worker(h
     for files in both:
         assert await write(files / "table", 1000) >= 20
         sync_file_system(files)
-        assert thin.is_writable(disk_of(files))
+        assert disk_of(files).is_writable
     (host / "junk").unlink()
     async with guarding(start(host), {"pv": GROWING, "other": FIXED}):
         await until(lambda: free(both[0]) > GIB and (host / "state/volumes/.reserve").exists())
@@ -220,3 +220,35 @@ async def test_volume_shrinks_and_is_reserved_for_replication(host: Path) -> Non
         assert free(files) > LAYOUT.size_bytes
     unmount_below(host / "state")
     assert ((await create(start(host))) / "kept").read_bytes() == BLOCK * 50
+
+
+async def test_volume_that_turned_read_only_is_mounted_again_when_there_is_room(host: Path) -> None:
+    files = await create(volumes := start(host))
+    part = Path(await volumes.mount_sub_path("pod", "part-main-0", str(files), "ledger"))
+    await write(part / "kept", 5)
+    take_all_but(host / "junk", 8 * MIB)
+    await write(host / "junk", 100)
+    with pytest.raises(OSError):
+        for number in range(1000):
+            (part / f"{number}").write_bytes(BLOCK[:2000])
+            btrfs.commit(part)
+    assert await volumes.find_read_only() == {"pv"}
+
+    with btrfs.opened(files):
+        with pytest.raises(VolumeFailed, match="no space left"):
+            await volumes.remount("pv")
+        assert not part.exists() and not files.exists()  # no container can start on an empty directory
+        (host / "junk").unlink()
+        sync_file_system(host)
+        with pytest.raises(VolumeFailed):  # the kernel still has the old file system
+            await volumes.remount("pv")
+    await volumes.remount("pv")
+    assert await volumes.find_read_only() == set()
+    assert (files / "ledger/kept").read_bytes() == BLOCK * 5 and await write(files / "new", 5) == 5
+
+
+async def test_reserve_leaves_what_the_node_must_keep_free(host: Path) -> None:
+    async with guarding(volumes := start(host), {"pv": FIXED}, kept_bytes=free(host) - 50 * MIB):
+        await create(volumes)
+        await until(lambda: any(each.stat().st_size for each in host.glob("state/volumes/.reserve")))
+        assert (host / "state/volumes/.reserve").stat().st_size <= 50 * MIB

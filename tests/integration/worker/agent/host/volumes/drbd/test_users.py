@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from orchestr8.util.confinement import ConfinedView
-from orchestr8.worker.agent.host.volumes import kernel
-from orchestr8.worker.agent.host.volumes.drbd import handler, status, users
+from orchestr8.worker.agent.host.volumes import kernel, users
+from orchestr8.worker.agent.host.volumes.drbd import handler, status
 from tests.cluster.api import until
 
 
