@@ -22,7 +22,7 @@ from orchestr8.rpc.methods.volumes import CloneRequest, SnapshotReference, Snaps
 from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile
-from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.disks import FullDatabase, keeping, start, unpack_released_volume
