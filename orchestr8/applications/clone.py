@@ -28,7 +28,6 @@ from orchestr8.api.well_known import (
     BUILD_POLICY,
     ISOLATE_FROM_NODE,
     ISOLATION_POLICY,
-    PREFER_SNAPSHOTS,
     SOURCE_MARK,
 )
 from orchestr8.applications.clone_mounts import mounted_host_paths, remove_harmless_mounts
@@ -61,7 +60,7 @@ _DROPPED_ANNOTATIONS = (
     *(SOURCE_MARK, BEFORE_MIGRATION, "ingress.orchestr8.io/share-hosts", "orchestr8.io/load-balancer-"),
     *("external-dns.alpha.kubernetes.io/", "nginx.ingress.kubernetes.io/server-alias"),
 )
-_CLAIM_ANNOTATIONS = (AUTO_GROW, AUTO_GROW_LIMIT, PREFER_SNAPSHOTS, SKIP)
+_CLAIM_ANNOTATIONS = (AUTO_GROW, AUTO_GROW_LIMIT, SKIP)
 _EXTERNAL_SERVICE_FIELDS = (
     *("externalIPs", "externalTrafficPolicy", "healthCheckNodePort", "allocateLoadBalancerNodePorts"),
     *("loadBalancerIP", "loadBalancerClass", "loadBalancerSourceRanges"),
@@ -86,6 +85,7 @@ class CloneOptions(msgspec.Struct, frozen=True, kw_only=True):
     host: str = ""
     main_host: str = ""
     own_classes: frozenset[str] = frozenset()
+    is_default_class_own: bool = False
     removed_host_paths: tuple[str, ...] = ()
 
 
@@ -347,7 +347,7 @@ def _detach_claim(claim: Document, options: CloneOptions) -> None:
         spec.pop(field, None)
     if (name := annotations.get(OLD_CLASS, spec.get("storageClassName"))) in options.own_classes:
         spec["storageClassName"] = name
-    elif name is not None or PREFER_SNAPSHOTS not in annotations:
+    elif name is not None or not options.is_default_class_own:
         spec |= {"storageClassName": LOCAL_CLASS, "accessModes": ["ReadWriteOnce"]}
     kept = {key: text for key, text in annotations.items() if key in _CLAIM_ANNOTATIONS}
     claim.setdefault("metadata", {})["annotations"] = kept | {backup_policy.ENABLED: "false"}

@@ -15,7 +15,7 @@ from orchestr8.api.application import ApplicationSource, ScheduledCommand, Worke
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE, PREFER_SNAPSHOTS
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
 from orchestr8.applications.dollars import escape_dollars
 from orchestr8.errors import AlreadyExists, Invalid
 
@@ -366,8 +366,6 @@ def _claim(app: DeployOptions, volume: ApplicationVolume) -> Document:
     claim = _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name, volume))
     if volume.storage_class:
         spec["storageClassName"] = volume.storage_class
-    else:
-        claim["metadata"]["annotations"] = {PREFER_SNAPSHOTS: "true"}
     return claim
 
 

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 from orchestr8.api.machinery import quantity
 from orchestr8.api.storage.host_directory import HOST_CLASS
 from orchestr8.api.validation import syntax
-from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.applications.names import digest, object_name
 from orchestr8.compose import keys, values
 from orchestr8.compose.bind_sources import BindClaim, BindSources, bound_device
@@ -167,7 +166,7 @@ class Storage:
         spec: Object = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
         self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
         generated = ",".join(self._project.template.secrets) if self._project.template else ""
-        self.claims[key]["metadata"]["annotations"] = filled(**{PREFER_SNAPSHOTS: "true", USED_VALUES: generated})
+        self.claims[key]["metadata"]["annotations"] = filled(**{USED_VALUES: generated})
 
     def _volume_from_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
         mount_options = _mount_options(options)
@@ -249,7 +248,6 @@ class Storage:
             self.has_binds = True
             self.host_claims.append(claim)
             self.claims[key]["spec"]["storageClassName"] = HOST_CLASS
-            del self.claims[key]["metadata"]["annotations"][PREFER_SNAPSHOTS]
         self.claims[key]["metadata"]["annotations"] |= claim.annotations
         return {"persistentVolumeClaim": {"claimName": claim.name}}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -129,7 +130,7 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
 
     shell.write_application("v1")
     shell(deploy)
-    assert (claim()["spec"]["storageClassName"], capacity_mib()) == ("disk", 512)
+    assert (claim()["spec"]["storageClassName"], capacity_mib()) == ("disk", 100)
 
     shell("orchestr8 annotate pvc/notes-data orchestr8.io/auto-grow-limit=512Mi")
     filled = shell.run("orchestr8 exec deploy/notes -- dd if=/dev/zero of=/data/first bs=1M count=2000")
@@ -137,10 +138,11 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     (remedy,) = until("status reports the limit", remedies, holds=bool)
     assert remedy in shell.run("orchestr8 why pvc/notes-data").stdout
     shell(remedy)
-    until("the volume has grown", capacity_mib, holds=lambda size: size > 1024)
+    free = "orchestr8 exec deploy/notes -- stat -f -c '%a %S' /data"
+    until("the volume has room", lambda: math.prod(map(int, shell(free).split())), holds=lambda size: size > 512 << 20)
     shell("orchestr8 exec deploy/notes -- sh -ec 'dd if=/dev/zero of=/data/second bs=1M count=200; echo hi >/data/a'")
     until("the problem is gone", remedies, holds=lambda found: not found)
-    until("an event says so", lambda: shell("orchestr8 get events"), holds=lambda text: "VolumeGrowing" in text)
+    until("the claim records its use", capacity_mib, holds=lambda size: size >= 1024)
     assert "persistentvolumeclaim/notes-data unchanged" in shell(deploy)
 
     shell(f"orchestr8 backup target set file://{Shell(lab, 'notes-backups').directory}")
@@ -149,7 +151,7 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     assert not backup["isLiveCopy"]
     shell(f"orchestr8 delete deploy/notes pvc/notes-data; {deploy} --deleted-data ignore")
     assert f"backup {backup['id']}" in shell("orchestr8 why pvc/notes-data")
-    assert capacity_mib() == 512
+    assert capacity_mib() == 100
     shell("orchestr8 volume restore notes-data --from latest --yes; orchestr8 rollout status deploy/notes")
     read = "orchestr8 exec deploy/notes -- cat /data/a"
     until("the pod has the data", lambda: shell.run(read).stdout, holds=lambda text: text == "hi\n")

@@ -17,7 +17,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.storage import backup_policy
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.well_known import AUTO_GROW, PREFER_SNAPSHOTS
+from orchestr8.api.well_known import AUTO_GROW
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES, DatabaseEngine
 from orchestr8.applications.objects import DATABASE_URL, Document
 from orchestr8.applications.update import CLAIM, check_not_deleted
@@ -259,8 +259,6 @@ def _claim(request: DatabaseRequest, name: str) -> Document:
     claim = _object(request, "v1", CLAIM, spec=spec)
     if request.storage_class:
         claim["spec"]["storageClassName"] = request.storage_class
-    else:
-        annotations[PREFER_SNAPSHOTS] = "true"
     claim["metadata"] |= {"name": name, "annotations": annotations}
     return claim
 

@@ -48,7 +48,7 @@ from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.storage.backups.plan import due_first_backups
-from orchestr8.master.volume_rules.matching import is_host_class, is_local
+from orchestr8.master.volume_rules.matching import default_class, is_host_class, is_local
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import is_generated_for
@@ -127,13 +127,14 @@ async def undo_clone(run: OperationRun) -> str:
 
 def _options(session: CloneSession) -> clone.CloneOptions:
     part = session.parameters.part
-    classes = (each for each in session.view.list(StorageClass) if is_local(each) and not is_host_class(each))
+    classes = [each for each in session.view.list(StorageClass) if is_local(each) and not is_host_class(each)]
     return clone.CloneOptions(
         source=session.source,
         copy=session.copy,
         host=session.parameters.host,
         main_host=session.parameters.main_host,
         own_classes=frozenset(each.metadata.name for each in classes),
+        is_default_class_own=default_class(session.view.list(StorageClass)) in classes,
         removed_host_paths=part.removed_host_paths if part else (),
     )
 

@@ -203,7 +203,7 @@ class SchedulerCache:
 
     def put_node(self, node: Node) -> ClusterEvent:
         hostname = node.metadata.labels.get(HOSTNAME_LABEL, node.metadata.name)
-        promised_bytes = self._volumes.promised_bytes(node.metadata.name, hostname)
+        promised_bytes = self._volumes.promised_bytes(node.metadata.name, hostname, node.status.declared_features)
         new = node_info(node, promised_bytes, self._devices.claimed_counts(node))
         if limits := self._volume_limits.get(new.name):
             new = msgspec.structs.replace(new, volume_limits=limits)
@@ -272,7 +272,7 @@ class SchedulerCache:
         events = ClusterEvent.VOLUMES
         pods, nodes = self._volumes.apply(key, obj)
         for name, info in list(self._nodes.items()) if nodes else ():
-            free_bytes = info.disk_bytes - self._volumes.promised_bytes(name, info.hostname)
+            free_bytes = info.disk_bytes - self._volumes.promised_bytes(name, info.hostname, info.features)
             if free_bytes > info.free_volume_bytes:
                 events |= ClusterEvent.NODE_CAPACITY
             if free_bytes != info.free_volume_bytes:

@@ -92,7 +92,8 @@ class PodFamilies:
         requests = pod_requests(pod)
         if volumes.unbound_claims:
             new_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
-            requests = msgspec.structs.replace(requests, volume_bytes=new_bytes)
+            thin_bytes = sum(unbound_claim.thin_volume_bytes for unbound_claim in volumes.unbound_claims)
+            requests = msgspec.structs.replace(requests, volume_bytes=new_bytes, thin_volume_bytes=thin_bytes)
         owner = next((o.uid for o in pod.metadata.owner_references if o.controller), "")
         requirements = self._node_requirements(pod, volumes)
         if devices is not None:

@@ -7,6 +7,7 @@ from typing import Protocol
 
 import msgspec
 
+from orchestr8.api.storage.layout import THIN_FEATURE
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequirements, PodFamily
 
 
@@ -75,5 +76,6 @@ def short_size(amount: int) -> str:
 
 def free_storage_bytes(node: NodeInfo, usage: NodeAllocation) -> int:
     """Return the node's free disk space, after the pods' requests and the space allocated to volumes."""
-    promised_bytes = node.disk_bytes - node.free_volume_bytes + usage.volume_bytes
+    new_bytes = usage.thin_volume_bytes if THIN_FEATURE in node.features else usage.volume_bytes
+    promised_bytes = node.disk_bytes - node.free_volume_bytes + new_bytes
     return node.storage_bytes - promised_bytes - usage.storage_bytes

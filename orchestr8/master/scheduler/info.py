@@ -39,6 +39,7 @@ class UnboundClaim(msgspec.Struct, frozen=True):
 
     ``existing_volumes`` holds the node selector terms of each matching free volume, or None for any node.
     ``new_volume_bytes`` is the size of a new local volume, subject to ``topologies``, or 0 if none can be provisioned.
+    ``thin_volume_bytes`` is what that volume reserves on a node with thin volumes.
     ``is_provisioned_externally`` means that an external provisioner creates the volume, which does not use the node's
     disk. ``nodes_with_capacity`` holds the nodes for which that provisioner has capacity, if it publishes this.
     ``features`` holds the features that a node must declare to create the new local volume.
@@ -46,6 +47,7 @@ class UnboundClaim(msgspec.Struct, frozen=True):
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
     new_volume_bytes: int = 0
+    thin_volume_bytes: int = 0
     is_provisioned_externally: bool = False
     topologies: tuple[TopologySelectorTerm, ...] = ()
     nodes_with_capacity: tuple[Selector, ...] | None = None
@@ -215,6 +217,7 @@ class NodeAllocation(msgspec.Struct, frozen=True):
     owners: dict[str, int] = {}
     volume_bytes: int = 0
     csi_volumes: tuple[CsiVolume, ...] = ()  # one entry per pod that uses the volume
+    thin_volume_bytes: int = 0
 
     def plus(self, family: PodFamily) -> NodeAllocation:
         requests = family.requests
@@ -251,6 +254,7 @@ class NodeAllocation(msgspec.Struct, frozen=True):
             owners,
             self.volume_bytes + sign * requests.volume_bytes,
             csi_volumes,
+            self.thin_volume_bytes + sign * requests.thin_volume_bytes,
         )
 
 

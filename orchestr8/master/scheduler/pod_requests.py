@@ -24,6 +24,7 @@ class PodRequests(msgspec.Struct, frozen=True):
     extended: tuple[tuple[str, int], ...] = ()
     ports: tuple[HostPort, ...] = ()
     volume_bytes: int = 0
+    thin_volume_bytes: int = 0  # the same on a node with thin volumes
 
 
 def pod_requests(pod: Pod) -> PodRequests:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from shlex import quote
 
 from orchestr8.api.pods.matching import term_matches
+from orchestr8.api.storage.layout import THIN_FEATURE
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.volume import TopologySelectorTerm
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult, free_storage_bytes, short_size
@@ -103,9 +104,11 @@ class VolumeCapacityFilter:
 
 
 def _new_volume_bytes(family: PodFamily, node: NodeInfo) -> int:
-    unbound_claims = family.requirements.volumes.unbound_claims
+    is_thin = THIN_FEATURE in node.features
     return sum(
-        unbound_claim.new_volume_bytes for unbound_claim in unbound_claims if not _has_existing(unbound_claim, node)
+        each.thin_volume_bytes if is_thin and each.new_volume_bytes <= node.disk_bytes else each.new_volume_bytes
+        for each in family.requirements.volumes.unbound_claims
+        if not _has_existing(each, node)
     )
 
 

@@ -10,19 +10,21 @@ Source: Kubernetes, "Volume Binding Mode" and "Access Modes".
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Pod
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, is_mount_pod
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.replication import REPLICATION
+from orchestr8.api.storage.layout import BTRFS, THIN_FEATURE
+from orchestr8.api.storage.replication import REPLICATION, is_replicated_class
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
 from orchestr8.master.scheduler.info import NO_VOLUME_REQUIREMENTS, CsiVolume, UnboundClaim, VolumeRequirements
 from orchestr8.master.volume_rules import matching as rules
-from orchestr8.master.volume_rules.space import promised_bytes, second_copy_node
+from orchestr8.master.volume_rules.space import EMPTY_VOLUME_BYTES, promised_bytes, second_copy_node
 from orchestr8.store.command import Key
 
 STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")
@@ -41,11 +43,13 @@ class VolumeIndex:
         self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that reference it
         self._on_disk: Counter[str] = Counter()  # hostname -> bytes of its volumes
         self._second_copies: Counter[str] = Counter()  # node -> bytes of its copies of other nodes' volumes
-        self._awaiting_provisioning: Counter[str] = Counter()  # node -> bytes of claims awaiting provisioning there
-        self._awaited_bytes: dict[_Name, int] = {}  # claim -> its share of those bytes
+        # (node, whether it has thin volumes) -> bytes of claims awaiting provisioning there
+        self._awaiting_provisioning: Counter[tuple[str, bool]] = Counter()
+        self._awaited_bytes: dict[_Name, dict[tuple[str, bool], int]] = {}  # claim -> its share of those bytes
 
-    def promised_bytes(self, node: str, hostname: str) -> int:
-        return self._on_disk[hostname] + self._second_copies[node] + self._awaiting_provisioning[node]
+    def promised_bytes(self, node: str, hostname: str, features: Collection[str]) -> int:
+        awaited_bytes = self._awaiting_provisioning[node, THIN_FEATURE in features]
+        return self._on_disk[hostname] + self._second_copies[node] + awaited_bytes
 
     def apply(self, key: Key, obj: Object | None) -> tuple[list[Pod], bool]:
         """Apply a change; ``obj`` None means deleted.
@@ -53,7 +57,7 @@ class VolumeIndex:
         Return the pods that it may affect, and whether any node's allocated bytes changed.
         """
         counters = (self._on_disk, self._second_copies, self._awaiting_provisioning)
-        before = tuple(map(Counter, counters))
+        before = tuple(each.copy() for each in counters)
         affected = [*self._affected_pods(key)]
         self._store(key, obj)
         affected += self._affected_pods(key)
@@ -165,6 +169,7 @@ class VolumeIndex:
         return UnboundClaim(
             existing_volumes=tuple(map(rules.node_terms, free)),
             new_volume_bytes=layout.reserved_bytes if can_provision else 0,
+            thin_volume_bytes=self._thin_bytes(self._claims[_name(claim)]) if can_provision else 0,
             features=rules.required_features(claim, storage_class),
             is_provisioned_externally=rules.has_external_provisioner(storage_class),
             topologies=storage_class.allowed_topologies if storage_class is not None else (),
@@ -245,14 +250,21 @@ class VolumeIndex:
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
             if sign > 0:  # remember the amount, because the class may change before it is subtracted
                 storage_class = self._classes.get(class_of(obj) or "")
-                is_elsewhere = storage_class is not None and not rules.is_local(storage_class)
-                size_bytes = 0 if is_elsewhere else rules.requested_layout(obj, storage_class).reserved_bytes
-                self._awaited_bytes[obj.metadata.namespace, obj.metadata.name] = size_bytes
-                self._awaiting_provisioning[node] += size_bytes
+                if storage_class is None or rules.is_local(storage_class):
+                    size_bytes = rules.requested_layout(obj, storage_class).reserved_bytes
+                    awaited = {(node, False): size_bytes, (node, True): self._thin_bytes(obj)}
+                    self._awaiting_provisioning.update(self._awaited_bytes.setdefault(_name(obj), awaited))
             else:
-                self._awaiting_provisioning[node] -= self._awaited_bytes.pop(
-                    (obj.metadata.namespace, obj.metadata.name)
-                )
+                self._awaiting_provisioning.subtract(self._awaited_bytes.pop(_name(obj), {}))
+
+    def _thin_bytes(self, claim: PersistentVolumeClaim) -> int:
+        """Return what the claim's new volume would reserve on a node with thin volumes."""
+        if rules.awaits_class(claim, rules.default_class(self._classes.values())):
+            claim = growth.with_growth(rules.with_class(claim, storage.DISK_CLASS))
+        storage_class = self._classes.get(class_of(claim) or "")
+        layout = rules.requested_layout(claim, storage_class)
+        is_free = growth.grows(claim) and layout.fs_type == BTRFS and not is_replicated_class(storage_class)
+        return EMPTY_VOLUME_BYTES if is_free else layout.reserved_bytes
 
 
 def _is_running(pod: Pod) -> bool:

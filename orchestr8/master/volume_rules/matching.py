@@ -21,7 +21,7 @@ from orchestr8.api.storage.host_directory import HOST_DIRECTORY, HostDirectory
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.api.well_known import HOSTNAME_LABEL, PREFER_SNAPSHOTS
+from orchestr8.api.well_known import HOSTNAME_LABEL
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 GROW_TO = "orchestr8.io/grow-to"  # annotation of a disk volume: the size to which its node must still grow it
@@ -34,15 +34,15 @@ def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
 
 
 def awaits_class(claim: PersistentVolumeClaim, default: StorageClass | None) -> bool:
-    """Return whether the claim gets its class only once its node is known, because it prefers snapshots.
+    """Return whether the claim gets its class only once its node is known, which shows whether it can be `disk`.
 
     Until then it counts as a claim of the default class. A default class that an administrator chose applies at once.
     """
     spec = claim.spec
-    if claim.metadata.annotations.get(PREFER_SNAPSHOTS) != "true" or class_of(claim) is not None or default is None:
+    if class_of(claim) is not None or default is None:
         return False
     is_built_in = (default.metadata.name, default.provisioner) == (storage.LOCAL_CLASS, storage.PROVISIONER)
-    return is_built_in and waits_for_pod(default) and not (spec.volume_name or spec.selector or has_data_source(claim))
+    return is_built_in and waits_for_pod(default) and not (spec.volume_name or spec.selector)
 
 
 def with_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:

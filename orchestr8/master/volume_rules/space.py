@@ -39,7 +39,10 @@ def is_thin(layout: VolumeLayout, features: Collection[str]) -> bool:
 
 
 def needed_bytes(layout: VolumeLayout, node: Node, *, is_elastic: bool) -> int:
-    """Return what a new volume would reserve on the node. It ``is_elastic`` if it grows and is not replicated."""
+    """Return what a new volume would reserve on the node. It ``is_elastic`` if it grows and is not replicated.
+
+    A size that the whole disk could never hold counts in full, so that the claim is refused.
+    """
     is_free = is_elastic and is_thin(layout, node.status.declared_features)
     return EMPTY_VOLUME_BYTES if is_free and layout.size_bytes <= rules.disk_bytes(node) else layout.reserved_bytes
 

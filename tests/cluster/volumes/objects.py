@@ -21,6 +21,8 @@ def secret(name: str, **data: str) -> Object:
 
 
 def claim(name: str, size: str = "16Mi", **spec: Any) -> Object:
+    """Return a claim for a plain directory, unless ``storageClassName`` is another class, or None."""
+    spec = {name: value for name, value in ({"storageClassName": "local"} | spec).items() if value is not None}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",

@@ -123,7 +123,7 @@ def test_a_claim_in_use_is_kept_and_one_with_retain_keeps_its_data(cluster: Clus
 
 
 def test_claim_larger_than_any_disk_is_unschedulable(cluster: Cluster, here: Space) -> None:
-    here.create(claim("huge", "900Ti"), user("waits", "huge"))
+    here.create(claim("huge", "900Ti", storageClassName=None), user("waits", "huge"))
     waiting_pod = here.pod_when("waits", "lacks storage", lambda p: "enough free storage" in str(p["status"]))
     (condition,) = [each for each in waiting_pod["status"]["conditions"] if each["type"] == "PodScheduled"]
     assert "2 node(s) did not have enough free storage" in condition["message"]
@@ -251,7 +251,7 @@ def test_each_pod_of_a_stateful_set_keeps_data_of_its_own(cluster: Cluster, here
                     "metadata": {"labels": labels},
                     "spec": {"containers": [main], "terminationGracePeriodSeconds": 1},
                 },
-                "volumeClaimTemplates": [claim("data")],
+                "volumeClaimTemplates": [claim("data", storageClassName=None)],
             },
         }
     )

@@ -20,7 +20,7 @@ import trio
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
-from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
+from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, THIN_FEATURE, TRASH_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
@@ -28,6 +28,7 @@ from orchestr8.rpc.methods.volumes import (
     PERIODIC_PREFIX,
     ChangeSummary,
     CloneRequest,
+    GrowRequest,
     SnapshotGroup,
     SnapshotInfo,
     SnapshotReference,
@@ -40,6 +41,7 @@ from tests.simulation.cluster.queries import view_of
 from tests.simulation.cluster.world import World
 
 _DISK = FreeSpace(total_bytes=100 << 30, available_bytes=50 << 30)
+_AHEAD_BYTES = 8 << 30
 
 
 class _Snapshots(NoDisks):
@@ -47,6 +49,9 @@ class _Snapshots(NoDisks):
         self._volumes, self._clock = volumes, clock
         self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
         self._last_periodic: dict[str, bytes] = {}
+
+    async def grow(self, request: GrowRequest) -> None:
+        await trio.sleep(0.1)
 
     async def clone(self, request: CloneRequest) -> FileNotes:
         data = (
@@ -113,8 +118,9 @@ class _Snapshots(NoDisks):
 
 
 class _Volumes(FakeVolumes):
-    def __init__(self, node: str, clock: Clock) -> None:
+    def __init__(self, node: str, clock: Clock, bulk_bytes: dict[str, int]) -> None:
         super().__init__()
+        self.bulk_bytes = bulk_bytes
         self.root, self.disks = f"/fake/{node}", _Snapshots(self, clock)
         self.copy_seconds, self.transfer_seconds = 1.5, 0.0
         self._clock = clock
@@ -143,7 +149,7 @@ class _Volumes(FakeVolumes):
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
-        return TRASH_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
+        return TRASH_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE, THIN_FEATURE
 
     async def read_image_file(self, image_root: str, path: str) -> str:
         await trio.lowlevel.checkpoint()
@@ -151,7 +157,11 @@ class _Volumes(FakeVolumes):
 
     async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
         await trio.lowlevel.checkpoint()
-        return _DISK, {}
+        used = {name: self.bulk_bytes[name] for name in names if name in self.bulk_bytes}
+        return _DISK, {name: FreeSpace(size + _AHEAD_BYTES, _AHEAD_BYTES, is_thin=True) for name, size in used.items()}
+
+    async def directory_bytes(self, name: str) -> int:
+        return await super().directory_bytes(name) + self.bulk_bytes.get(name, 0)
 
 
 async def _trickle(data: bytes, seconds: float) -> AsyncGenerator[bytes, None]:
@@ -195,13 +205,15 @@ class SimStorage:
     """Create it before the world starts.
 
     ``writes`` lists every line that a pod has written, and ``backups`` the records and data of each repository.
+    A volume in ``bulk_bytes`` reports that much use, on whichever node it is.
     """
 
     def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
         self.writes: list[str] = []
         self.backups: dict[str, list[tuple[BackupRecord, bytes]]] = defaultdict(list)
         self._world = world
-        self._volumes = {name: _Volumes(name, world.clock) for name in world.workers}
+        self.bulk_bytes: dict[str, int] = {}
+        self._volumes = {name: _Volumes(name, world.clock, self.bulk_bytes) for name in world.workers}
         numbers = itertools.count(1)  # real entries have random IDs, which differ between nodes
         for name, worker in world.workers.items():
             worker.host.volumes, worker.runtime.append_to_mount = self._volumes[name], self._append

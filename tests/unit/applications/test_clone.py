@@ -73,6 +73,13 @@ def test_claims_and_their_templates_get_new_local_volumes_without_backups(origin
         assert each["metadata"]["annotations"] == NO_BACKUPS
 
 
+@pytest.mark.parametrize(("is_own", "expected"), [(True, None), (False, "local")])
+def test_claim_without_a_class_keeps_the_default_only_if_that_is_on_a_nodes_disk(is_own, expected):
+    options = replace(OPTIONS, is_default_class_own=is_own)
+    (claim,) = plan_clone([obj("PersistentVolumeClaim", spec={})], options).objects
+    assert claim["spec"].get("storageClassName") == expected
+
+
 @pytest.mark.parametrize(("owner", "is_copied"), [("StatefulSet", True), ("PersistentVolumeClaim", False)])
 def test_only_temporary_claims_are_left_out(owner, is_copied):
     reference = {"apiVersion": "v1", "kind": owner, "controller": True}

@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from orchestr8.api.cluster import settings
-from orchestr8.api.storage.volume import LOCAL_CLASS
+from orchestr8.api.storage.volume import DISK_CLASS, LOCAL_CLASS
 from orchestr8.cli.data.exports.application_export import application_objects
 from orchestr8.cli.data.exports.omissions import without_own_credentials, without_replaced_values
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, read_application
@@ -33,7 +33,7 @@ from orchestr8.pki.files import write_private_chunks
 
 # `import` uses these lines to detect a truncated file.
 FIRST_LINE, LAST_LINE = "# orchestr8 export", "# end of the export"
-_BUILT_IN_CLASSES = {"storageClassName": LOCAL_CLASS, "ingressClassName": "orchestr8"}
+_BUILT_IN_CLASSES = {"storageClassName": (LOCAL_CLASS, DISK_CLASS), "ingressClassName": ("orchestr8",)}
 
 
 @defaults_to_all_namespaces
@@ -152,7 +152,7 @@ def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
         spec = manifest.get("spec") or {}
         for each in (spec, *(claim["spec"] for claim in spec.get("volumeClaimTemplates") or ())):
             for field, own in _BUILT_IN_CLASSES.items():
-                if each.get(field) == own:
+                if each.get(field) in own:
                     del each[field]  # the target cluster's default class is used instead
     return manifest
 

@@ -29,7 +29,7 @@ from orchestr8.master.storage.health.replication import WAITING, waiting_problem
 from orchestr8.master.storage.health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.data_rollback import unfinished_rollback
-from orchestr8.master.volume_rules.space import second_copy_node
+from orchestr8.master.volume_rules.space import promised_bytes, second_copy_node
 from orchestr8.master.volume_rules.volume_backups import backup_health
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
@@ -156,7 +156,7 @@ def restore_node(view: View, volume: PersistentVolume, features: frozenset[str])
     spaces = {name: each for name, each in _node_spaces(view).items() if not _node_outage(each.node)[0]}
     second = second_copy_node(volume)  # a restore replaces that copy, which frees its space
     spaces = {
-        name: NodeSpace(each.node, each.free_bytes + layout_of(volume).reserved_bytes)
+        name: NodeSpace(each.node, each.free_bytes + promised_bytes(volume))
         if each.node.metadata.name == second
         else each
         for name, each in spaces.items()
@@ -198,8 +198,8 @@ def _node_spaces(view: View) -> Mapping[str, NodeSpace]:
 def _index_nodes(view: View) -> Mapping[str, NodeSpace]:
     allocated, second_copies = Counter[str](), Counter[str]()  # by hostname, and by node name
     for volume in filter(storage.is_locally_provisioned, view.list(PersistentVolume)):
-        allocated[storage.node_of(volume)] += layout_of(volume).reserved_bytes
-        second_copies[second_copy_node(volume)] += layout_of(volume).reserved_bytes
+        allocated[storage.node_of(volume)] += promised_bytes(volume)
+        second_copies[second_copy_node(volume)] += promised_bytes(volume)
     nodes = {rules.hostname_of(node): node for node in view.list(Node)}
     return {
         name: NodeSpace(node, rules.disk_bytes(node) - allocated[name] - second_copies[node.metadata.name])

@@ -9,8 +9,10 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.matching import NodeLabels, term_matches, tolerates
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.growth import grows_on_node
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.volume import PersistentVolume, node_of
+from orchestr8.master.volume_rules.space import has_spare, needed_bytes, recorded_use_bytes
 
 
 class NodeSpace(msgspec.Struct, frozen=True):
@@ -32,9 +34,9 @@ def choose_restore_node(
     ``alive`` is keyed by hostname. ``siblings`` are the pods' other volumes, which must all end up on the same node.
     The volume's own node is preferred, and then the node with the most free space.
     """
-    layout, own = layout_of(volume), node_of(volume)
+    own = node_of(volume)
     required = {node_of(each) for each in siblings} & alive.keys()
-    needed_bytes = sum(layout_of(each).reserved_bytes for each in (volume, *siblings) if node_of(each) not in alive)
+    arriving = [volume, *(each for each in siblings if node_of(each) not in alive)]
     candidates = [
         (hostname != own, -each.free_bytes, each.node.metadata.name)
         for hostname, each in alive.items()
@@ -42,10 +44,15 @@ def choose_restore_node(
         and each.node.is_ready
         and not each.node.spec.unschedulable
         and features <= set(each.node.status.declared_features)
-        and (hostname == own or each.free_bytes >= max(needed_bytes, layout.reserved_bytes))
+        and (hostname == own or _holds(each, arriving))
         and all(_accepts(each.node, pod) for pod in pods)
     ]
     return min(candidates)[2] if candidates else ""
+
+
+def _holds(space: NodeSpace, volumes: Sequence[PersistentVolume]) -> bool:
+    needed = (needed_bytes(layout_of(each), space.node, is_elastic=grows_on_node(each)) for each in volumes)
+    return sum(needed) <= space.free_bytes and has_spare(space.node, sum(map(recorded_use_bytes, volumes)))
 
 
 def _accepts(node: Node, pod: Pod) -> bool:

@@ -13,9 +13,9 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
-from orchestr8.api.storage.growth import allocated_size, grows
+from orchestr8.api.storage.growth import allocated_size, grows, with_size_limit
 from orchestr8.api.storage.host_directory import CONFINED_TO, HostDirectory, host_directory_of
-from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE
+from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE, layout_of
 from orchestr8.api.storage.nas import NFS_FINALIZER, NFS_PROVISIONER, OWN_CACHE, NfsExport
 from orchestr8.api.storage.replication import is_replicated_class
 from orchestr8.api.storage.volume import (
@@ -28,7 +28,7 @@ from orchestr8.api.storage.volume import (
 from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.volume_rules import matching as rules
-from orchestr8.master.volume_rules.space import free_bytes, needed_bytes
+from orchestr8.master.volume_rules.space import free_bytes, is_thin, needed_bytes
 
 
 def find_provisioning_problem(claim: PersistentVolumeClaim) -> str:
@@ -103,6 +103,9 @@ def provision_local_volume(
             storage_class_name=storage_class.metadata.name,
         ),
     )
+    is_elastic = grows(claim) and not is_replicated_class(storage_class)
+    if is_elastic and is_thin(layout_of(volume), node.status.declared_features):
+        volume = with_size_limit(volume, rules.capacity_bytes(volume))  # size_limits.py raises it
     return apply_defaults(placed_on(volume, node))
 
 

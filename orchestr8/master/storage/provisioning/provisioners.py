@@ -8,7 +8,6 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
-from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport, class_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import StorageClass, class_of
@@ -21,9 +20,9 @@ from orchestr8.master.storage.provisioning.new_volumes import (
     provision_local_volume,
     provision_nfs_volume,
 )
-from orchestr8.master.storage.snapshots.sources import CLONE_FROM, find_data_source
+from orchestr8.master.storage.provisioning.volume_growth import SizeLimits, with_allocation
+from orchestr8.master.storage.snapshots.sources import CLONE_FROM, DataSource, find_data_source
 from orchestr8.master.volume_rules import matching as rules
-from orchestr8.master.volume_rules.space import is_thin
 from orchestr8.store.plan import Create
 
 # External provisioners handle only the claims that name them in these annotations. Older ones read the second.
@@ -55,7 +54,10 @@ def provision_copy(
     source = find_provisioning_problem(claim) or find_data_source(plan.view, claim)
     if isinstance(source, str):
         problem = source
-    elif source.size_bytes > rules.requested_bytes(claim):
+    elif source.size_bytes > growth.allocated_bytes(claim) and _grows_to(plan, claim, storage_class, source):
+        sized = with_allocation(claim, source.size_bytes)
+        return sized if plan.charge_quotas(claim, sized) else claim
+    elif source.size_bytes > growth.allocated_bytes(claim):
         problem = (
             f"the data source has a size of {quantity.format_bytes(source.size_bytes)}, but the claim requests "
             f"{storage_of(claim)}: create the claim again with a larger request"
@@ -64,6 +66,13 @@ def provision_copy(
         return _provision_local(plan, claim, storage_class, source.node, source.location)
     plan.record_event(claim, "Warning", "ProvisioningFailed", problem)
     return claim
+
+
+def _grows_to(plan: BindingPlan, claim: PersistentVolumeClaim, storage_class: StorageClass, source: DataSource) -> bool:
+    """The size of a growing source keeps changing, so a growing copy starts with it, whatever it requests."""
+    fs_type = rules.requested_layout(claim, storage_class).fs_type
+    limits = SizeLimits(plan.view, claim, claim, fs_type, (), ())
+    return growth.grows(claim) and bool(fs_type) and limits.obstacle(source.size_bytes) is None
 
 
 def _provision_local(
@@ -85,8 +94,6 @@ def _provision_local(
     volume = bound_volume(provision_local_volume(claim, storage_class, chosen, directory), claim, plan.now)
     if is_replicated_class(storage_class):
         volume = with_new_replication(volume, chosen.metadata.name, plan.view.revision)
-    elif growth.grows(claim) and is_thin(layout_of(volume), chosen.status.declared_features):
-        volume = growth.with_size_limit(volume, rules.capacity_bytes(volume))  # the end of the plan raises it
     if clone_from:
         # DIRECTORY_CREATED stops the node from creating an empty directory in place of the copy.
         marks = {CLONE_FROM: clone_from, storage.DIRECTORY_CREATED: "yes"}

@@ -16,7 +16,7 @@ from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import is_managed
+from orchestr8.api.storage.layout import is_managed, layout_of
 from orchestr8.api.storage.nas import class_export, volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.master.controllers import Moment
@@ -34,7 +34,7 @@ from orchestr8.master.storage.provisioning.size_limits import with_size_limits
 from orchestr8.master.storage.provisioning.volume_expansion import expand, resizing_since, with_resizing
 from orchestr8.master.storage.provisioning.volume_growth import choose_class, follow_use, grant_growth, has_record
 from orchestr8.master.storage.snapshots import objects as snapshots
-from orchestr8.master.storage.snapshots.sources import CLONE_FROM, is_settled
+from orchestr8.master.storage.snapshots.sources import CLONE_FROM, find_data_source, is_settled
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, Update
@@ -93,7 +93,8 @@ class _Binder:
     def _sync_claim(self, stored: PersistentVolumeClaim) -> PersistentVolumeClaim:
         claim = stored
         if class_of(claim) is None and not claim.spec.volume_name and (default := self._default_class) is not None:
-            is_open = rules.awaits_class(claim, default)
+            is_reserved = any(rules.is_reserved_for(each, claim) for each in self._plan.volumes.values())
+            is_open = rules.awaits_class(claim, default) and not is_reserved
             claim = self._choose_class(claim, default) if is_open else rules.with_class(claim, default.metadata.name)
             if class_of(claim) is None:
                 return claim
@@ -112,7 +113,18 @@ class _Binder:
         return is_restored and rules.is_host_class(self._plan.classes.get(class_of(claim) or ""))
 
     def _choose_class(self, claim: PersistentVolumeClaim, default: StorageClass) -> PersistentVolumeClaim:
-        if (node := self._node_for(claim)) is None:
+        if rules.has_data_source(claim):
+            source = find_data_source(self._plan.view, claim)
+            if isinstance(source, str):
+                self._plan.record_event(claim, "Warning", "ProvisioningFailed", source)
+                return claim
+            original = self._plan.volumes.get(source.location)
+            if original is not None and not layout_of(original).fs_type:  # a directory may hold more than its size
+                return rules.with_class(claim, default.metadata.name)
+            node: Node | None = source.node
+        else:
+            node = self._node_for(claim)
+        if node is None:
             self._plan.record_event(claim, *_WAITING_FOR_POD)
             return claim
         chosen, problem = choose_class(self._plan.view, claim, default, node, self._plan.volumes.values())

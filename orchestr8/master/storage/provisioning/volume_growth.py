@@ -1,4 +1,4 @@
-"""Decide how large a claim may become, and choose the class of a claim that prefers snapshots. Pure."""
+"""Decide how large a claim may become, and choose the class of a claim that names none. Pure."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class GrowthObstacle(NamedTuple):
     remedy: str
 
 
-def disk_obstacle(claim: PersistentVolumeClaim, node: str) -> GrowthObstacle:
+def disk_obstacle(claim: PersistentVolumeClaim, holder: str) -> GrowthObstacle:
     meta = claim.metadata
     return GrowthObstacle(
-        f"node {node} has too little free disk space",
-        f"orchestr8 volume list --deleted  # free space on {node}, for example with `orchestr8 volume purge`, or run "
+        f"node {holder} has too little free disk space",
+        f"orchestr8 volume list --deleted  # free space on {holder}, for example with `orchestr8 volume purge`, or run "
         f"`orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE --stop-pods`",
     )
 
@@ -207,7 +207,7 @@ def choose_class(
     plain, name = rules.with_class(claim, default.metadata.name), node.metadata.name
     disk = view.get(StorageClass, "", storage.DISK_CLASS)
     layout = rules.requested_layout(claim, disk)
-    if rules.smallest_match(volumes, plain, node) is not None:
+    if not rules.has_data_source(claim) and rules.smallest_match(volumes, plain, node) is not None:
         return ClassChoice(plain)
     if disk is None or layout.fs_type != BTRFS or not _can_replace(disk, default) or not rules.allows_node(disk, node):
         return ClassChoice(

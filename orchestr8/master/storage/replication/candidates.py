@@ -75,6 +75,7 @@ def _problem(view: View, volume: PersistentVolume, primary: str, node: Node, pod
     storage_class = view.get(StorageClass, "", storage.class_of(volume) or "")
     sites = {each.node: each.site for each in cluster_settings(view).status.network.sites}
     needed_bytes = rules.target_layout(volume).reserved_bytes
+    has_room = volume_space.free_bytes(volumes, node) >= needed_bytes and volume_space.has_spare(node, needed_bytes)
     specs = [pod.spec for pod in pods] or [PodSpec()]
     checks = (
         (node.is_ready, "is not ready"),
@@ -86,7 +87,7 @@ def _problem(view: View, volume: PersistentVolume, primary: str, node: Node, pod
         (all(_may_run(spec, node) for spec in specs), "does not match the pods' node affinity or tolerations"),
         (name not in storage.stale_nodes(volume), "is still moving an earlier copy to its trash"),
         (_copy_count(volumes, name) < COPIES_PER_NODE, f"already has {COPIES_PER_NODE} copies"),
-        (volume_space.free_bytes(volumes, node) >= needed_bytes, f"lacks {quantity.format_bytes(needed_bytes)} free"),
+        (has_room, f"lacks {quantity.format_bytes(needed_bytes)} free"),
     )
     return next((problem for holds, problem in checks if not holds), "")
 

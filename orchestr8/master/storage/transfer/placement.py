@@ -218,9 +218,22 @@ def _node_problem(
     if missing:
         return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
     is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
-    if not is_unchanged and _free_bytes(view, volume, node) < layout.reserved_bytes:
+    is_elastic = REPLICATION_FEATURE not in features and will_grow(view, volume)
+    needed_bytes = volume_space.needed_bytes(layout, node, is_elastic=is_elastic)
+    if not is_unchanged and _free_bytes(view, volume, node) < needed_bytes:
         return f"node {name} does not have enough free space for the volume: see `orchestr8 volume list`"
     return ""
+
+
+def claim_of(view: View, volume: PersistentVolume) -> PersistentVolumeClaim | None:
+    reference = volume.spec.claim_ref
+    return view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
+
+
+def will_grow(view: View, volume: PersistentVolume) -> bool:
+    """Return whether the volume grows once it is a file system. A directory had no limit, so it then does."""
+    claim = claim_of(view, volume)
+    return claim is not None and growth.grows(claim if layout_of(volume).fs_type else growth.with_growth(claim))
 
 
 def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolume:
@@ -274,8 +287,7 @@ def _committed(view: View, volume: PersistentVolume, mark: str, to: Destination)
 
 def restored_claims(view: View, volume: PersistentVolume) -> list[Object]:
     """Return the volume's claim without the mark that keeps its pods waiting for a restore, if it has that mark."""
-    reference = volume.spec.claim_ref
-    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
+    claim = claim_of(view, volume)
     return [_as_restored(claim)] if claim is not None and storage.AWAITS_RESTORE in claim.metadata.annotations else []
 
 
@@ -287,9 +299,7 @@ def _as_restored(obj: Object) -> Object:
 def with_its_claim(view: View, volume: PersistentVolume, node: str, class_name: str = "") -> list[Object]:
     """Return the volume and its claim, with the node recorded on the claim. Both get ``class_name`` if it is set."""
     objects: list[Object] = [_in_class(volume, class_name)]
-    reference = volume.spec.claim_ref
-    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
-    if claim is not None:
+    if (claim := claim_of(view, volume)) is not None:
         annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: node}
         objects.append(_in_class(with_metadata(claim, annotations=annotations), class_name))
     return objects

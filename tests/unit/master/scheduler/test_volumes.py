@@ -14,6 +14,7 @@ from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import THIN_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.scheduler.loop import run_scheduler
@@ -67,6 +68,19 @@ def bound(made: PersistentVolumeClaim, to: PersistentVolume) -> tuple[Any, Any]:
 
 
 NODES = (node("w1"), node("w2"))
+
+
+@pytest.mark.parametrize(("features", "count"), [((THIN_FEATURE,), 30), ((), 2)])
+async def test_claims_that_will_grow_reserve_their_size_only_without_thin_volumes(features, count, autojump_clock):
+    small = node("w1", "20Gi")
+    small = msgspec.structs.replace(small, status=msgspec.structs.replace(small.status, declared_features=features))
+    disk = msgspec.structs.replace(
+        with_metadata(local_class("disk"), annotations={}), provisioner=storage.DISK_PROVISIONER
+    )
+    sizes = {f"app-{number}": "8Gi" for number in range(30)} | {"huge": "21Gi"}
+    claims = (claim(name, size, of=None) for name, size in sizes.items())
+    store = await placed(small, local_class(), disk, *claims, *(pod(name, name) for name in sizes))
+    assert sum(bool(on(store, name)) for name in sizes) == count and not on(store, "huge")
 
 
 async def test_pod_is_scheduled_on_the_node_of_its_volume(autojump_clock: trio.abc.Clock) -> None:

@@ -12,7 +12,7 @@ from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.machinery import quantity
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import round_size
-from orchestr8.api.well_known import COPY_STATE, COPYING, PREFER_SNAPSHOTS, USED
+from orchestr8.api.well_known import COPY_STATE, COPYING, USED
 from orchestr8.applications.build_objects import RESTRICTED_CONTEXT
 from orchestr8.applications.plan import object_key
 from orchestr8.cli.objects.change.earlier_data import find_earlier_data
@@ -89,7 +89,7 @@ def create(objects: ProjectObjects, name: str, labels: dict[str, str], node: str
     spec: Object = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": requests}}
     spec |= {"storageClassName": chosen} if (chosen := fallback_class(objects)) else {}
     claim = new_object(CLAIM, name, labels, spec=spec)
-    claim["metadata"]["annotations"] = {PREFER_SNAPSHOTS: "true", storage.SELECTED_NODE: node, COPY_STATE: COPYING}
+    claim["metadata"]["annotations"] = {storage.SELECTED_NODE: node, COPY_STATE: COPYING}
     objects.cluster.api.request("POST", objects.resource(CLAIM).path(objects.cluster.namespace), claim)
 
 

@@ -12,7 +12,7 @@ from shlex import quote
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import document_is_ready
-from orchestr8.api.storage.layout import BTRFS, VolumeLayout
+from orchestr8.api.storage.layout import BTRFS, THIN_FEATURE, VolumeLayout
 from orchestr8.api.well_known import COPY_STATE, HOSTNAME_LABEL, SPARE_DISK, USED
 from orchestr8.applications.plan import WORKLOAD_KINDS, object_key
 from orchestr8.cli.applications.compose.from_docker import claims, entrances
@@ -131,8 +131,10 @@ class TakeoverSurvey:
 
     def _check_space(self, node: Object) -> None:
         """A full disk would also stop the project in Docker."""
-        sizes = (size for name, size in self.sizes.items() if name not in self.existing or name in self.outdated)
-        needed = sum(VolumeLayout(fs_type=BTRFS, size_bytes=claims.claim_size(each)).reserved_bytes for each in sizes)
+        sizes = [size for name, size in self.sizes.items() if name not in self.existing or name in self.outdated]
+        if THIN_FEATURE not in node.get("status", {}).get("declaredFeatures", ()):
+            sizes = [VolumeLayout(fs_type=BTRFS, size_bytes=claims.claim_size(each)).reserved_bytes for each in sizes]
+        needed = sum(sizes)
         needed += _COPIES_OF_AN_IMAGE * sum(each.size for each in self.plan.sources.values())
         if quantity.is_valid(text := annotation(node, SPARE_DISK)) and needed > (spare := quantity.memory_bytes(text)):
             raise Failure(

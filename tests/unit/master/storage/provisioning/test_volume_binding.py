@@ -102,7 +102,7 @@ def test_claim_of_the_default_class_waits_for_its_first_consumer() -> None:
     made = world(local_class(), node("w1"), claim(of=None))
     plan = made.step(volume_binding.decide, ALL)
     assert notes(plan) == {"WaitForFirstConsumer"}
-    assert made.get(PersistentVolumeClaim, "data").spec.storage_class_name == "local"
+    assert made.get(PersistentVolumeClaim, "data").spec.storage_class_name is None, "its node decides the class"
     bind(made)
     assert bound_to(made) == ""
 

@@ -1,122 +1,31 @@
-"""Tests of claims that prefer snapshots and grow by themselves, on the masters. The tests respond for the nodes."""
+"""Tests of claims that name no class, and that grow through the masters. The tests respond for the nodes."""
 
 from __future__ import annotations
-
-import datetime as dt
 
 import msgspec
 import pytest
 
-from orchestr8.api.cluster.limit_range import LimitRange, LimitRangeItem, LimitRangeSpec
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.resource_quota import ResourceQuota, ResourceQuotaSpec
+from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.api.fields import change
-from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.meta import ObjectReference
 from orchestr8.api.storage import growth, layout
-from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
-from orchestr8.api.storage.growth import SpaceRequest, VolumeSpaceReport
-from orchestr8.api.storage.replication import REPLICATION_FEATURE, Replication, VolumeCopy, with_replication
-from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.api.storage.claim import storage_of
+from orchestr8.api.storage.replication import Replication, VolumeCopy, with_replication
+from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.storage.volume_validation import check_claim
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT, PREFER_SNAPSHOTS, SPARE_DISK
+from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import BadRequest
-from orchestr8.master.controllers.cluster.cluster_defaults import LocalStorageClass
 from orchestr8.master.nodes import reports
 from orchestr8.master.scheduler.volumes import VolumeIndex
-from orchestr8.master.state.batches import key_of, transaction
-from orchestr8.master.storage.access import lock_steps
-from orchestr8.master.storage.health.growth import growth_problems
-from orchestr8.master.storage.provisioning import volume_binding
-from orchestr8.master.storage.snapshots import operations
+from orchestr8.master.state.batches import key_of
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.sizing import sized_for_backup, sized_for_data
-from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from tests.support.apiserver.local_api import Api
-from tests.support.controllers.cluster import World
-from tests.support.volumes.objects import ONE_GIB, claim, local_class, node, pod, volume
-
-FEATURES = (layout.TRASH_FEATURE, layout.DISK_FEATURE, layout.BTRFS_FEATURE, REPLICATION_FEATURE)
-
-
-def worker(name="w1", disk="99Gi", spare="50Gi", features=FEATURES):
-    plain = node(name, disk)
-    annotations = plain.metadata.annotations | ({SPARE_DISK: spare} if spare else {})
-    return with_metadata(
-        change(plain, status=change(plain.status, declared_features=features)), annotations=annotations
-    )
-
-
-def deployed(name="data", size="1Gi", of=None, on="w1", annotations=None):
-    marks = {PREFER_SNAPSHOTS: "true"} | ({storage.SELECTED_NODE: on} if on else {}) | (annotations or {})
-    return with_metadata(claim(name, size, of=of), annotations=marks)
-
-
-def quota(hard):
-    return ResourceQuota(metadata=ObjectMeta(name="q", namespace="default"), spec=ResourceQuotaSpec(hard=hard))
-
-
-def limit_range(maximum):
-    spec = LimitRangeSpec(limits=(LimitRangeItem(type="PersistentVolumeClaim", max={"storage": maximum}),))
-    return LimitRange(metadata=ObjectMeta(name="l", namespace="default"), spec=spec)
-
-
-class Lab(World):
-    def __init__(self, *objects):
-        super().__init__()
-        self.messages = []
-        self.add(worker())
-        self.add(*objects)
-
-    def add(self, *objects):
-        for each in objects:
-            self.put(each)
-        for _ in range(10):
-            before = self.state.revision
-            for controller in (LocalStorageClass, volume_binding):
-                for key in list(controller.all_keys(self.view)):
-                    self.messages += [event.message for event in self.step(controller.decide, key).events]
-            if self.state.revision == before:
-                return
-        raise AssertionError("the controllers do not settle")
-
-    def claim(self, name="data"):
-        return self.get(PersistentVolumeClaim, name)
-
-    def volume(self, name="data"):
-        return self.get(PersistentVolume, self.claim(name).spec.volume_name, "")
-
-    def size(self, name="data"):
-        return self.claim(name).status.capacity["storage"]
-
-    def commit(self, step):
-        self.apply(transaction(self.names.uid(), [step]))
-
-    def ask(self, size_gib, *names, is_nearly_full=True):
-        for name in names or ("data",):
-            meta = self.volume(name).metadata
-            made = VolumeDirectoryReport(meta.name, meta.uid, "made")
-            if step := reports.volume_report_step(self.view, "w1", made):
-                self.commit(step)
-            report = VolumeSpaceReport(meta.name, meta.uid, SpaceRequest(size_gib * ONE_GIB, is_nearly_full))
-            assert reports.space_request_step(self.view, "w2", report) is None, "only its own node may ask"
-            self.commit(reports.space_request_step(self.view, "w1", report))
-        self.add()
-
-    def resize(self):
-        for operation in list(operations.pending_operations(self.view)):
-            self.step(lambda view, *_, done=operation: operations.plan_success(view, done, None), operation.subject)
-        self.add()
-
-    def problems(self, seconds=0):
-        return list(growth_problems(self.view, self.now.wall + dt.timedelta(seconds=seconds)))
-
-    def replace_data(self, to):
-        self.commit(lock_steps.hold_step(self.view, (self.volume(),), "move-x", self.now.wall))
-        self.commit(placement.commit_step(self.view, [(self.volume(), to)], "move-x"))
-        self.add()
+from tests.support.volumes.growth import Lab, deployed, limit_range, quota, worker
+from tests.support.volumes.objects import ONE_GIB, local_class, pod, volume
 
 
 @pytest.mark.parametrize(("request_size", "size"), [("100Mi", "512Mi"), ("1Gi", "1Gi")])
@@ -166,11 +75,14 @@ async def test_admission_leaves_the_class_open_only_for_the_built_in_default(def
 
 
 def test_choices_of_users_and_administrators_win():
-    plain = with_metadata(claim("plain", of=None), annotations={storage.SELECTED_NODE: "w1"})
-    lab = Lab(deployed("named", of="local"), plain, deployed("fixed", of="disk"))
+    lab = Lab(deployed("named", of="local"), deployed("fixed", of="disk"))
+    kept = volume("kept", of="local")
+    reference = ObjectReference(kind="PersistentVolumeClaim", namespace="default", name="reserved")
+    lab.add(change(kept, spec=change(kept.spec, claim_ref=reference)), deployed("reserved", on=""))
+    assert lab.claim("reserved").spec.volume_name == "kept", "it needs no pod"
     lab.add(volume("prepared", of="local"), deployed("static"))
     lab.add(local_class("a-choice"), deployed())
-    classes = [lab.claim(name).spec.storage_class_name for name in ("named", "plain", "static", "data")]
+    classes = [lab.claim(name).spec.storage_class_name for name in ("named", "reserved", "static", "data")]
     assert classes == ["local", "local", "local", "a-choice"]
     lab.ask(2, "fixed")
     lab.resize()

@@ -7,7 +7,7 @@ import pytest
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage.growth import SpaceRequest
 from orchestr8.worker.agent.host.volumes.base import FreeSpace
-from orchestr8.worker.agent.node.volume_space import space_request, spare_to_report
+from orchestr8.worker.agent.node.volume_space import fixed_request, space_request, spare_to_report, use_record
 
 MIB, GIB = 1 << 20, 1 << 30
 
@@ -27,6 +27,39 @@ MIB, GIB = 1 << 20, 1 << 30
 )
 def test_volume_asks_for_space_before_it_is_full(size, total, available, written, expected):
     assert space_request(size * MIB, FreeSpace(total * MIB, available * MIB), written * MIB) == expected
+
+
+@pytest.mark.parametrize(
+    ("used", "free", "recorded", "size", "flags"),
+    [
+        (40, 8192, 0, 0, ""),
+        (1000, 8192, 0, 1280, ""),
+        (1200, 8192, 1280, 1280, ""),
+        (700, 8192, 1280, 1280, ""),
+        (500, 8192, 1280, 768, ""),
+        (20, 24, 0, 0, ""),  # an idle volume on a critical disk
+        (2000, 200, 2304, 2304, "nearly disk"),
+        (100, 15, 0, 0, "nearly full disk"),
+        (10_000, 1776, 10_240, 12_032, "nearly"),  # at its limit, so it asks for more than that
+        (11_776, 0, 12_032, 12_032, "nearly full"),
+    ],
+)
+def test_thin_volume_records_its_use_and_what_stops_it(used, free, recorded, size, flags):
+    expected = SpaceRequest(size * MIB, "nearly" in flags, "full" in flags, True, "disk" in flags)
+    assert use_record(10 * GIB, FreeSpace((used + free) * MIB, free * MIB, is_thin=True), recorded * MIB) == expected
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "expected"),
+    [
+        (1408, 100, None),
+        (1408, 0, SpaceRequest(GIB, is_nearly_full=True, is_full=True)),
+        (700, 400, None),
+        (700, 0, SpaceRequest(GIB, is_nearly_full=True, is_full=True, is_disk_short=True)),
+    ],
+)
+def test_fixed_volume_reports_whether_its_size_or_the_disk_stops_it(total, free, expected):
+    assert fixed_request(GIB, FreeSpace(total * MIB, free * MIB, is_thin=True)) == expected
 
 
 def test_spare_space_stays_clear_of_disk_pressure_and_ignores_small_changes():
