@@ -100,7 +100,6 @@ BOOTSTRAP_TOKEN_SECRET = "bootstrap.kubernetes.io/token"
 DISK_FILLING_CONDITION = "DiskFilling"  # on a node that cannot keep a margin above its eviction thresholds
 READ_ONLY_VOLUME_CONDITION = "VolumeReadOnly"  # on a node, until it has mounted such a volume again
 DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem
-# Annotations of a claim. With the first, a claim without a class gets a class with snapshots where possible.
-PREFER_SNAPSHOTS = "orchestr8.io/prefer-snapshots"
+# Annotations of a claim.
 AUTO_GROW = "orchestr8.io/auto-grow"  # "true" makes the volume grow as it fills
 AUTO_GROW_LIMIT = "orchestr8.io/auto-grow-limit"  # the size at which it stops growing

@@ -42,7 +42,7 @@ def till(shop):
     tls = [{"hosts": ["till.example"], "secretName": "till"}, {"hosts": ["old.example"], "secretName": "none"}]
     allowed = {"from": [{"podSelector": {"matchLabels": {"app": "cashier"}}}], "ports": [{"port": 8080}]}
     objects = (
-        _claim("till-data"),
+        _claim("till-data", storageClassName="local"),
         _claim("till-spare", storageClassName="gold"),
         manifests.pod("till", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "till-data"}}]),
         manifests.pod("cashier"),
