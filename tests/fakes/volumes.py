@@ -50,6 +50,9 @@ class NoDisks:
     async def trim_automatic(self, volume: str) -> list[Any]:
         return await self.list_snapshots(volume)
 
+    async def free_seeds(self) -> bool:
+        return False
+
     def holds_snapshots(self, volume: str) -> bool:
         return False
 

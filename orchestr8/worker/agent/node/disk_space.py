@@ -6,6 +6,7 @@ docs/reference/disk-space.md gives the order of deletion.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import shlex
 from collections.abc import Callable, Mapping
@@ -25,6 +26,7 @@ from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.eviction.manager import EvictionManager
 from orchestr8.worker.agent.eviction.thresholds import Shortage, SignalLevel
 from orchestr8.worker.agent.host.disk_usage import IMAGES, TRASH, VOLUMES
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
 from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.agent.node.builds.service import BuildService
@@ -105,6 +107,9 @@ class DiskReclaimer(msgspec.Struct):
             )
 
     async def _free_next(self, short: Shortage, *, is_pressure: bool) -> bool:
+        with contextlib.suppress(VolumeFailed):
+            if await self.context.host.volumes.disks.free_seeds():
+                return True
         if self.builds and await self.builds.remove_oldest_cache():
             return True
         # A raised threshold asks the node to keep pulled images for longer.

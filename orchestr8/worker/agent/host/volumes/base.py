@@ -179,6 +179,10 @@ class DiskHost(Protocol):
         """Create the volume unless it exists, and return the files that the copy left out."""
         ...
 
+    async def free_seeds(self) -> bool:
+        """Delete data that is kept only to speed up one volume's next copy, and return whether there was any."""
+        ...
+
     async def create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo: ...
 
     async def create_together(

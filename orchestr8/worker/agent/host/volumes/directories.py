@@ -18,7 +18,7 @@ import threading
 import weakref
 from pathlib import Path
 
-from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.layout import BTRFS, VolumeLayout
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
 from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
@@ -138,11 +138,7 @@ class VolumeDirectories:
 
         A generation that ``is_blank`` has its space but no file system, because replication fills it.
         """
-        directory = self._directory(name)
-        with self.lock(name):
-            prefix = f"{_INCOMING}{DISK_PREFIX}" if layout.fs_type else _INCOMING
-            staging = directory / f"{prefix}{self._next_generation(directory)}"
-            staging.mkdir()
+        staging = self.new_staging(name, layout)
         try:
             if is_blank:
                 return VolumeDisk.allocate(staging, layout, self._volume_group).generation
@@ -153,6 +149,19 @@ class VolumeDirectories:
             self.discard(staging)
             raise
         return staging
+
+    def new_staging(self, name: str, layout: VolumeLayout) -> Path:
+        """Create and return only the directory of a staging generation."""
+        directory = self._directory(name)
+        with self.lock(name):
+            prefix = f"{_INCOMING}{DISK_PREFIX}" if layout.fs_type else _INCOMING
+            staging = directory / f"{prefix}{self._next_generation(directory)}"
+            staging.mkdir()
+        return staging
+
+    def is_thin(self, layout: VolumeLayout) -> bool:
+        """Return whether a new volume with this layout will be thin."""
+        return layout.fs_type == BTRFS and not self._volume_group
 
     def publish(self, name: str, staging: Path, replaced: TrashOrigin) -> None:
         """Durably replace the volume's files with ``staging``, then move the previous files to the trash."""

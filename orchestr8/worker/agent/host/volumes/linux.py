@@ -44,8 +44,9 @@ from orchestr8.worker.agent.host.volumes.base import (
     volume_failures,
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.disks.copies import copy_files
 from orchestr8.worker.agent.host.volumes.disks.disk import FILES, VolumeDisk, disk_features, files_in, is_disk
-from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks, copy_files
+from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
 from orchestr8.worker.agent.host.volumes.drbd import status as drbd_status
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.host.volumes.drbd.host import DrbdHost

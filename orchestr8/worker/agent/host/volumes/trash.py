@@ -32,7 +32,7 @@ from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import BLOCK_BYTES, disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import TrashContents, VolumeFailed, volume_failures
-from orchestr8.worker.agent.host.volumes.disks import thin
+from orchestr8.worker.agent.host.volumes.disks import kept_seeds, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.drbd.copy import retire
 
@@ -59,7 +59,9 @@ class TrashDirectory:
         """Unmount a generation and move it into the trash, as a plain volume even if it was replicated."""
         retire(generation)
         if is_disk(generation):
+            kept_seeds.forget(generation)
             with contextlib.suppress(OSError, VolumeFailed):  # the entry then only takes more space
+                kept_seeds.expire(VolumeDisk(generation))
                 thin.trim(VolumeDisk(generation))
         unmount_below(generation)
         now = dt.datetime.now(dt.UTC)

@@ -55,11 +55,19 @@ class HostSpace(NamedTuple):
 
 
 class Usage(NamedTuple):
-    """A mounted thin volume. ``allocated_bytes`` is what its image takes of the node's disk."""
+    """A mounted thin volume. ``allocated_bytes`` is what its own image takes of the node's disk.
+
+    ``shared_bytes`` is the data that a copy still reads from its seeds. It counts as both capacity and usage.
+    """
 
     capacity_bytes: int
     used_bytes: int
     allocated_bytes: int
+    shared_bytes: int = 0
+
+    @property
+    def own_bytes(self) -> int:
+        return self.used_bytes - self.shared_bytes
 
     @property
     def free_bytes(self) -> int:
@@ -68,14 +76,14 @@ class Usage(NamedTuple):
     @property
     def unwritten_bytes(self) -> int:
         """Return the space of buffered writes and of fallocate(2), which the node's disk must still provide."""
-        return max(self.used_bytes - self.allocated_bytes, 0)
+        return max(self.own_bytes - self.allocated_bytes, 0)
 
     @property
     def unused_bytes(self) -> int:
-        return max(self.allocated_bytes - self.used_bytes, 0)
+        return max(self.allocated_bytes - self.own_bytes, 0)
 
     def is_worth_trimming(self, untrimmable_bytes: int) -> bool:
-        return self.unused_bytes - untrimmable_bytes > max(self.used_bytes // 16, _UNUSED_BYTES_MIN)
+        return self.unused_bytes - untrimmable_bytes > max(self.own_bytes // 16, _UNUSED_BYTES_MIN)
 
 
 def choose_capacity(usage: Usage, size_bytes: int, limit_bytes: int, room_bytes: int) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import bisect
 import contextlib
 import fcntl
+import itertools
 import os
 import struct
 import uuid
@@ -23,7 +24,8 @@ _TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
 _FILE_SYSTEM_INFO, _CREATE_SNAPSHOT = 0x8400941F, 0x50009417
 _START_COMMIT, _WAIT_FOR_COMMIT = 0x80089418, 0x40089416
 _DEVICE_INFO, _RESIZE, _TRIM = 0xD000941E, 0x50009403, 0xC0185879
-_READ_ONLY = 2
+_ADD_DEVICE, _REMOVE_DEVICE, _SET_RECEIVED = 0x5000940A, 0x5000943A, 0xC0C89425
+_READ_ONLY, _DEVICE_BY_ID = 2, 8
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
 _OWN_TREE, _ROOT_TREE, _TOP_INODE, _ORPHANS = 0, 1, 256, _LAST - 4
@@ -33,6 +35,9 @@ _EXTENT_DATA = 108
 _ROOT_ITEM = 132
 _ROOT_REFERENCE = 156
 _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM = 3, 256, 228
+_EXTENT_TREE, _BLOCK_GROUP_TREE, _BLOCK_GROUP_ITEM = 2, 11, 192
+_DEVICES, _DEVICE_ITEM = 1, 216
+SYSTEM_CHUNK, METADATA_CHUNK = 2, 4
 _TRIMMED_BYTES_MIN = 32 * 1024
 _PREALLOCATED, _SHARED = 2, 0x2000
 _FORCE_REWRITE, _START_WRITING = 1, 2
@@ -41,14 +46,17 @@ _ARGUMENT_BYTES, _FIEMAP_EXTENTS = 4096, 1024
 _FLAGS = struct.Struct("=I4x")
 _INFO = struct.Struct("=Q8x16s992x")  # struct btrfs_ioctl_fs_info_args: the highest device ID, the UUID
 _DEVICE = struct.Struct("=Q24xQ4056x")  # struct btrfs_ioctl_dev_info_args: ID, size
-_NEW_SIZE = struct.Struct("=8x4088s")  # struct btrfs_ioctl_vol_args
+_NAME = struct.Struct("=8x4088s")  # struct btrfs_ioctl_vol_args
+_REMOVED = struct.Struct("=16xQ32xQ4032x")  # struct btrfs_ioctl_vol_args_v2: flags, device ID
+_RECEIVED = struct.Struct("=16sQ176x")  # struct btrfs_ioctl_received_subvol_args: UUID, transaction
+_BLOCK_GROUP = struct.Struct("<Q")  # struct btrfs_block_group_item: used
 _TRIMMED = struct.Struct("=3Q")  # struct fstrim_range: start, length, smallest extent
-_CHUNK = struct.Struct("<Q40xQQ")  # struct btrfs_chunk: length, and the device and offset of its first stripe
+_CHUNK = struct.Struct("<Q16xQ16xQQ")  # struct btrfs_chunk: length, type, and the device and offset of its first stripe
 _SNAPSHOT = struct.Struct("=q8xQ32x4040s")  # struct btrfs_ioctl_vol_args_v2: source, flags, name
 _SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
 _SEARCH_HEADER = struct.Struct("=8xQQII")  # object, offset, type, length
 _LOOKUP = struct.Struct("=QQ4080s")  # tree, inode, path
-_ROOT = struct.Struct("<295xQ")  # struct btrfs_root_item: ctransid
+_ROOT = struct.Struct("<247x16s32xQ")  # struct btrfs_root_item: UUID, ctransid
 _INODE = struct.Struct("<Q16xQ")  # struct btrfs_inode_item: generation, nbytes
 _REFERENCE = struct.Struct("<Q10x")  # struct btrfs_root_ref: the directory; the name follows
 _FILE_EXTENT = struct.Struct("<16xB3xB4Q")  # struct btrfs_file_extent_item, unless its data is inline
@@ -119,9 +127,13 @@ def find_nested_subvolume(subvolume: Path) -> str:
 
 def read_last_change(subvolume: Path) -> int:
     """Return the last committed transaction that changed a file. A snapshot inherits the number from its source."""
+    return _read_root(subvolume)[1]
+
+
+def set_received(subvolume: Path, snapshot: Path) -> None:
+    """Let `btrfs receive` apply changes to this subvolume that are sent with ``snapshot`` as their parent."""
     with opened(subvolume) as descriptor:
-        tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
-        return max(int(_ROOT.unpack_from(item)[0]) for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_ITEM))
+        fcntl.ioctl(descriptor, _SET_RECEIVED, bytearray(_RECEIVED.pack(*_read_root(snapshot))))
 
 
 def commit(mount_point: Path) -> None:
@@ -180,11 +192,53 @@ def device_bytes(mount_point: Path) -> int:
     return int(_DEVICE.unpack(buffer)[1])
 
 
+def newest_device(mount_point: Path) -> int:
+    """Return the ID of the only device that is not a seed."""
+    with opened(mount_point) as descriptor:
+        return _read_info(descriptor)[0]
+
+
+def add_device(mount_point: Path, device: str) -> None:
+    with opened(mount_point) as descriptor:
+        fcntl.ioctl(descriptor, _ADD_DEVICE, bytearray(_NAME.pack(os.fsencode(device))))
+
+
+def remove_device(mount_point: Path, device: int) -> None:
+    """Move a device's data to the newest one, which takes as long as a copy. Does nothing if it has been removed."""
+    with opened(mount_point) as descriptor:
+        if any(_search(descriptor, _CHUNK_TREE, _DEVICES, _DEVICE_ITEM, device, device + 1)):
+            fcntl.ioctl(descriptor, _REMOVE_DEVICE, bytearray(_REMOVED.pack(_DEVICE_BY_ID, device)))
+
+
+def list_chunks(mount_point: Path, kind: int) -> dict[int, int]:
+    """Return the lengths of the newest device's chunks of exactly this type, by their addresses."""
+    with opened(mount_point) as descriptor:
+        newest, _ = _read_info(descriptor)
+        items = _search(descriptor, _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM)
+        chunks = {start: _CHUNK.unpack_from(item) for start, item in items}
+    return {start: chunk[0] for start, chunk in chunks.items() if chunk[1:3] == (kind, newest)}
+
+
+def read_seed_usage(mount_point: Path) -> dict[int, int]:
+    """Return how many bytes of each seed device the file system still uses."""
+    used: dict[int, int] = {}
+    with opened(mount_point) as descriptor:
+        newest, _ = _read_info(descriptor)
+        for start, chunk in _search(descriptor, _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM):
+            if (device := _CHUNK.unpack_from(chunk)[2]) != newest:
+                groups = itertools.chain.from_iterable(
+                    _search(descriptor, tree, start, _BLOCK_GROUP_ITEM) for tree in (_EXTENT_TREE, _BLOCK_GROUP_TREE)
+                )
+                with contextlib.suppress(FileNotFoundError, StopIteration):  # it has just been moved
+                    used[device] = used.get(device, 0) + _BLOCK_GROUP.unpack_from(next(groups)[1])[0]
+    return used
+
+
 def resize(mount_point: Path, size_bytes: int) -> None:
     """Change ``device_bytes``. Shrinking moves the data that lies beyond the new end."""
     with opened(mount_point) as descriptor:
         size = b"%d:%d" % (_read_info(descriptor)[0], size_bytes)
-        fcntl.ioctl(descriptor, _RESIZE, bytearray(_NEW_SIZE.pack(size)))
+        fcntl.ioctl(descriptor, _RESIZE, bytearray(_NAME.pack(size)))
 
 
 def trim(mount_point: Path) -> None:
@@ -199,7 +253,7 @@ def list_device_ranges(descriptor: int) -> Iterator[tuple[int, int]]:
     starts, (newest_device, _) = list(chunks), _read_info(descriptor)
     for extent in list_extents(descriptor):
         start = starts[bisect.bisect(starts, extent.address) - 1]
-        chunk_bytes, device, on_device = _CHUNK.unpack_from(chunks[start])
+        chunk_bytes, _, device, on_device = _CHUNK.unpack_from(chunks[start])
         is_in_place = (start, chunks[start]) in _search(descriptor, _CHUNK_TREE, _CHUNKS, _CHUNK_ITEM, start, start + 1)
         if is_in_place and device == newest_device and 0 <= (skipped := extent.address - start) < chunk_bytes:
             yield on_device + skipped, on_device + skipped + extent.extent_bytes
@@ -244,6 +298,12 @@ def rewrite(descriptor: int, start: int, end: int) -> None:
 def _read_info(descriptor: int) -> tuple[int, bytes]:
     newest_device, file_system = _INFO.unpack(fcntl.ioctl(descriptor, _FILE_SYSTEM_INFO, bytes(_INFO.size)))
     return newest_device, file_system
+
+
+def _read_root(subvolume: Path) -> tuple[bytes, int]:
+    with opened(subvolume) as descriptor:
+        tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
+        return max(_ROOT.unpack_from(item) for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_ITEM))
 
 
 def _read_flags(descriptor: int) -> int:

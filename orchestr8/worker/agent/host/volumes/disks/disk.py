@@ -2,6 +2,8 @@
 
     GENERATION/disk.json        the file system's type and ID, and its volume group if it is on a logical volume
     GENERATION/ID.img           otherwise the image: sparse if the volume is thin (thin.py), or else fully allocated
+    GENERATION/seeds            the images that a copy shares with other copies of its source (seeds.py)
+    GENERATION/kept-seeds       the images that the next copy of this volume will share (kept_seeds.py)
     GENERATION/incomplete       marks a former copy of a replicated volume whose rebuild did not finish
     GENERATION/mnt              the mount point
     GENERATION/mnt/data         a NOCOW subvolume on btrfs, and a directory on ext4
@@ -17,6 +19,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,7 +27,7 @@ from pathlib import Path
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, NOCOW_FEATURE, VolumeLayout
-from orchestr8.util.atomic_files import replace_file, sync_file_system
+from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -36,6 +39,7 @@ DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
 REPLICA_RECORD = "replica"
 _MOUNT_BYTES = 64 << 20  # to replay the log of a thin volume, and to allocate its smallest runway
+SEEDS, KEPT_SEEDS = "seeds", "kept-seeds"
 _RECORD, _INCOMPLETE = "disk.json", "incomplete"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees space that may have been reserved.
 # Mixed block groups keep one copy of the metadata, in small nodes, and never run out of space for it before the data.
@@ -44,6 +48,9 @@ _FORMAT = {
     EXT4: ("mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-T", "default", "-E", "nodiscard,lazy_itable_init=0"),
 }
 _MOUNT_OPTIONS = {BTRFS: "noatime,nodiscard", EXT4: "noatime,nodiscard,noinit_itable"}
+# The kernel remembers one device for each seed, the last that a mount or udev has named, and each copy has its own.
+_seed_mounts = threading.RLock()
+_SEED_MOUNT_TRIES = 4
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -164,6 +171,18 @@ class VolumeDisk:
         """Return the backing of a thin volume."""
         return ImageFile(self.backing.path)
 
+    @property
+    def seeds(self) -> dict[int, Path]:
+        """Return the images that the volume only reads, by device ID and oldest first. Each is a hard link."""
+        return dict(sorted((int(each.stem), each) for each in self.generation.glob(f"{SEEDS}/*.img")))
+
+    def absorb_seed(self, device: int) -> None:
+        """Move the data that the mounted volume uses from a seed into its own image. Raises OSError."""
+        btrfs.remove_device(self.mount_point, device)
+        sync_file_system(self.mount_point)
+        self.seeds[device].unlink()
+        sync_directory(self.generation / SEEDS)
+
     def device(self) -> contextlib.AbstractContextManager[str]:
         return loop.attached(self.backing.path, may_discard=True) if self.is_thin else self.backing.device()
 
@@ -199,16 +218,39 @@ class VolumeDisk:
         if self.is_thin:
             self.image.check_room(_MOUNT_BYTES)
         with self.device() as device:
-            self.mount_device(device)
+            if self.seeds:
+                self._mount_seeds(device)
+            else:
+                self.mount_device(device)
         if self.is_thin and not self.is_writable:
             unmount_below(self.mount_point)
             raise VolumeFailed(f"the file system on {device} is read-only until the last process has stopped using it")
 
+    def add_to_seeds(self, device: str) -> None:
+        """Make an empty device the sprout of the seeds. The caller must unmount it before any use. Raises OSError."""
+        with _seed_mounts:
+            self._mount_seeds()
+            btrfs.add_device(self.mount_point, device)
+
+    def _mount_seeds(self, sprout: str = "") -> None:
+        """Mount a device on top of the seeds, or else the newest seed, which is read-only."""
+        with _seed_mounts, contextlib.ExitStack() as stack:
+            devices = [stack.enter_context(loop.attached_read_only(each)) for each in self.seeds.values()]
+            if not devices:
+                raise VolumeFailed("the volume's seeds are gone")
+            options = [*(f"device={each}" for each in devices), *([] if sprout else ["ro"])]
+            for _ in range(_SEED_MOUNT_TRIES - 1):
+                with contextlib.suppress(VolumeFailed):
+                    self.mount_device(sprout or devices[-1], *options)
+                    return
+            self.mount_device(sprout or devices[-1], *options)
+
     def mark_incomplete(self) -> None:
         replace_file(self.generation / _INCOMPLETE, b"")
 
-    def mount_device(self, device: str) -> None:
-        run_program("mount", "-t", self.fs_type, "-o", _MOUNT_OPTIONS[self.fs_type], "--", device, self.mount_point)
+    def mount_device(self, device: str, *extra_options: str) -> None:
+        options = ",".join((_MOUNT_OPTIONS[self.fs_type], *extra_options))
+        run_program("mount", "-t", self.fs_type, "-o", options, "--", device, self.mount_point)
 
     @contextlib.contextmanager
     def mounted(self) -> Iterator[None]:
@@ -231,7 +273,8 @@ class VolumeDisk:
     def fill_device(self, device: str) -> None:
         """Grow the mounted file system to the size of its device."""
         if self.fs_type == BTRFS:
-            run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
+            size = f"{btrfs.newest_device(self.mount_point)}:max"  # a former sprout has no device 1
+            run_program("btrfs", "filesystem", "resize", size, self.mount_point)
         else:
             run_program("resize2fs", device)
         sync_file_system(self.mount_point)

@@ -43,6 +43,14 @@ def attached(image: Path, *, may_discard: bool = False) -> Iterator[str]:
         yield device
 
 
+@contextlib.contextmanager
+def attached_read_only(image: Path) -> Iterator[str]:
+    """Yield a new device, because newer kernels do not let two mounted file systems share one."""
+    device, descriptor = _attach(image, may_discard=True, mode="rb")  # the setting would outlast the attachment
+    with closing_fd(descriptor):
+        yield device
+
+
 def _set_discards(device: str, may_discard: bool) -> bool:
     """A discard, for example by fstrim.timer, punches holes in the image. The setting outlasts the attachment.
 
@@ -74,8 +82,8 @@ def _open_existing(image: Path) -> tuple[str, int] | None:
     return None
 
 
-def _attach(image: Path, may_discard: bool) -> tuple[str, int]:
-    with Path(CONTROL).open("r+b", buffering=0) as control, image.open("r+b", buffering=0) as file:
+def _attach(image: Path, may_discard: bool, mode: str = "r+b") -> tuple[str, int]:
+    with Path(CONTROL).open("r+b", buffering=0) as control, image.open(mode, buffering=0) as file:
         for attempt in range(_ATTACH_TRIES):
             device = f"/dev/loop{(number := fcntl.ioctl(control, _GET_FREE))}"
             try:

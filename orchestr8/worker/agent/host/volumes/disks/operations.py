@@ -7,39 +7,30 @@ import math
 import weakref
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import ExitStack, asynccontextmanager, nullcontext, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
 
-from orchestr8 import limits
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.storage.trash_entry import TRASH_PREFIX
-from orchestr8.backup.restic.consistency import Guard, at_one_instant
 from orchestr8.rpc.methods import volumes as volume_rpc
-from orchestr8.util.async_programs import open_confined_view, run_program
-from orchestr8.util.programs import ProgramFailed
-from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, SpacePolicy, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks import snapshots, thin
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.disks import kept_seeds, snapshots, thin
+from orchestr8.worker.agent.host.volumes.disks.copies import VolumeCopier
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space_guard import SpaceGuard
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
 from orchestr8.worker.agent.host.volumes.disks.together import PreparedSnapshot, take_together
 from orchestr8.worker.agent.host.volumes.disks.trimming import SnapshotTrimmer
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
-from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
 T = TypeVar("T")
 _THREADS = 4
 _LOCK_SECONDS = 5.0
-_CHANGES_TOO_FAST = (
-    "the source has no snapshots, and its files change faster than they can be copied: "
-    "move its claim to the class disk, or stop what writes to it"
-)
 
 
 class LinuxDisks:
@@ -50,6 +41,7 @@ class LinuxDisks:
         self._upkeep_limiter = trio.CapacityLimiter(math.inf)
         self._space = SpaceMonitor()
         self._guard = SpaceGuard(directories)
+        self._copier = VolumeCopier(directories, self._in_thread, self.review_space)
         self._trimmers: dict[str, SnapshotTrimmer] = defaultdict(SnapshotTrimmer)
         # A repeated request waits for the first, and then finds the volume. Other volumes must not wait, because a pod
         # can stall the copy of its files.
@@ -114,28 +106,11 @@ class LinuxDisks:
             if await self._in_thread(self._directories.exists, request.name):
                 return FileNotes()
             async with self.frozen(request.source, request.snapshot) as source:
-                copy = functools.partial(self._copy, request, Path(source.path))
-                if source.is_snapshot:
-                    return await copy(nullcontext)
-                pause = functools.partial(freezer.paused, source.path, self._directories.root)
-                with volume_failures():
-                    left_out = await at_one_instant(source.path, copy, pause)
-        if left_out is None:
-            raise VolumeFailed(_CHANGES_TOO_FAST)
-        return left_out
+                return await self._copier.copy(request, source)
 
-    async def _copy(self, request: volume_rpc.CloneRequest, source: Path, guard: Guard) -> FileNotes:
-        staging = await self._in_thread(self._directories.new_files, request.name, request.layout)
-        self.review_space()
-        try:
-            async with guard():
-                left_out = await copy_files(source, files_in(staging))
-            await self._in_thread(self._directories.publish_new, request.name, staging)
-        except BaseException:
-            with trio.CancelScope(shield=True):
-                await self._in_thread(self._directories.discard, staging)
-            raise
-        return left_out
+    async def free_seeds(self) -> bool:
+        with volume_failures():  # not behind the limiter, which long operations hold
+            return await trio.to_thread.run_sync(lambda: kept_seeds.forget_largest(self._directories.generations()))
 
     @asynccontextmanager
     async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
@@ -254,6 +229,8 @@ class LinuxDisks:
 
     def _trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         with self._directories.lock(volume):
+            if (disk := self._existing_disk(volume)) is not None:
+                kept_seeds.expire(disk)
             if (disk := self._mounted_btrfs(volume)) is not None:
                 return [] if self._guard.is_about_to_review(disk) else self._trimmers[volume].trim(disk)
             self._trimmers.pop(volume, None)
@@ -314,23 +291,3 @@ class LinuxDisks:
     async def _in_upkeep_thread(self, function: Callable[[str], T], volume: str) -> T:
         with volume_failures():
             return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter, abandon_on_cancel=True)
-
-
-async def copy_files(source: Path, target: Path) -> FileNotes:
-    with volume_failures():
-        async with open_confined_view(source) as files, open_confined_view(target, writable=True) as copy:
-            # --archive alone would silently drop the attributes that the target refuses.
-            command = ["cp", "--archive", "--preserve=xattr", "--no-target-directory", ".", f"{copy.path}/."]
-            messages = CopyMessages(command, prefix=f"{copy.path}/./")
-            done = await run_program(
-                command,
-                seconds=limits.VOLUME_COPY_SECONDS,
-                on_stderr=messages.add,
-                pass_fds=[copy.descriptor],
-                **files.program_options(c_locale()),
-            )
-    try:
-        messages.check(done.returncode)
-    except ProgramFailed as error:
-        raise VolumeFailed(f"cannot copy the source's files into the volume: {error}") from error
-    return messages.left_out

@@ -3,7 +3,7 @@
     GENERATION/snapshots/ID       a marker with the SnapshotInfo, readable while the file system is unmounted
     GENERATION/mnt/snapshots/ID   the same marker inside the file system, once the volume has been replicated
     GENERATION/mnt/snapshot-ID    the read-only subvolume
-    GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress
+    GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress, or see kept_seeds.py
     GENERATION/mnt/reserve        space for the two snapshots of a rollback, which a full volume could not take
 
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
@@ -36,7 +36,7 @@ from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
+from orchestr8.worker.agent.host.volumes.disks.disk import KEPT_SEEDS, VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from orchestr8.worker.agent.host.volumes.disks.thinning import choose_surplus
@@ -44,7 +44,8 @@ from orchestr8.worker.agent.host.volumes.disks.thinning import choose_surplus
 _SNAPSHOTS_MAX = 250
 _PERIODIC_MAX, _PERIODIC_MAX_IF_HALF_FULL = 120, 24
 _PATH_CHARS = 200
-_MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
+TEMPORARY_PREFIX = "temporary-"
+_MARKERS, _SNAPSHOT = "snapshots", "snapshot-"
 _RESERVE, _RESERVE_BYTES = "reserve", 16 * MIB
 
 
@@ -78,7 +79,7 @@ def prepare_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo
         return same[0]
     if sum(each.automatic == request.automatic for each in existing) >= _SNAPSHOTS_MAX:
         raise VolumeFailed(f"the volume already has {_SNAPSHOTS_MAX} snapshots, which is the limit: delete some first")
-    _delete_subvolume(subvolume)
+    delete_subvolume(subvolume)
     return None
 
 
@@ -139,7 +140,7 @@ def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
         if each.exists():
             each.unlink()
             sync_directory(each.parent)
-    _delete_subvolume(subvolume_of(disk, snapshot_id))
+    delete_subvolume(subvolume_of(disk, snapshot_id))
 
 
 def share_markers(disk: VolumeDisk) -> None:
@@ -179,18 +180,18 @@ def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
     _check_has_no_subvolume(disk)
     _check_snapshot_is_complete(disk, snapshot_id)
     free_reserve(disk)
-    copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
+    copy = disk.mount_point / f"{TEMPORARY_PREFIX}{uuid.uuid4().hex}"
     run_program("btrfs", "subvolume", "snapshot", subvolume_of(disk, snapshot_id), copy)
     try:
         kernel.exchange(copy, disk.files.parent)
         sync_file_system(disk.mount_point)
     finally:
-        _delete_subvolume(copy)
+        delete_subvolume(copy)
 
 
 def freeze(disk: VolumeDisk, snapshot_id: str = "") -> Path:
     """Return a temporary read-only copy of the files in a snapshot, or of the current ones. ``thaw`` deletes it."""
-    copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
+    copy = disk.mount_point / f"{TEMPORARY_PREFIX}{uuid.uuid4().hex}"
     if snapshot_id:
         _check_snapshot_is_complete(disk, snapshot_id)
         run_program("btrfs", "subvolume", "snapshot", "-r", subvolume_of(disk, snapshot_id), copy)
@@ -200,7 +201,7 @@ def freeze(disk: VolumeDisk, snapshot_id: str = "") -> Path:
 
 
 def thaw(files: Path) -> None:
-    _delete_subvolume(files.parent)
+    delete_subvolume(files.parent)
 
 
 def remove_leftovers(disk: VolumeDisk) -> None:
@@ -211,9 +212,10 @@ def remove_leftovers(disk: VolumeDisk) -> None:
         is_unmarked = entry.name.startswith(_SNAPSHOT) and not has_snapshot(
             disk.generation, entry.name.removeprefix(_SNAPSHOT)
         )
+        is_unused = entry.name.startswith(TEMPORARY_PREFIX) and not (disk.generation / KEPT_SEEDS / entry.name).exists()
         # A failed rollback of an earlier release may have left a pod's subvolume here, which has no other copy.
-        if (is_unmarked or entry.name.startswith(_TEMPORARY)) and not btrfs.find_nested_subvolume(entry):
-            _delete_subvolume(entry)
+        if (is_unmarked or is_unused) and not btrfs.find_nested_subvolume(entry):
+            delete_subvolume(entry)
 
 
 def _make_reserve(disk: VolumeDisk) -> None:
@@ -242,7 +244,7 @@ def _snapshot_current_data(disk: VolumeDisk, target: Path) -> None:
     try:
         _check_has_no_subvolume(disk)  # a pod may have created one meanwhile
     except (OSError, VolumeFailed):
-        _delete_subvolume(target)
+        delete_subvolume(target)
         raise
 
 
@@ -282,6 +284,6 @@ def subvolume_of(disk: VolumeDisk, snapshot_id: str) -> Path:
     return disk.mount_point / f"{_SNAPSHOT}{_marker(disk.generation, snapshot_id).name}"
 
 
-def _delete_subvolume(subvolume: Path) -> None:
+def delete_subvolume(subvolume: Path) -> None:
     if subvolume.exists():
         run_program("btrfs", "subvolume", "delete", subvolume)

@@ -68,7 +68,7 @@ class VolumeSpace(NamedTuple):
             return cls.of_files(disk.mount_point)
         with thin.capacity_lock(disk.generation):
             usage = thin.measure(disk, with_pending=False)
-        terms = _terms.get(disk.generation) or _Terms(disk.backing.path.stat().st_size, 0)
+        terms = _terms.get(disk.generation) or _Terms(disk.backing.path.stat().st_size + usage.shared_bytes, 0)
         if usage.capacity_bytes + MIB < terms.limit_bytes and usage.free_bytes <= terms.runway_bytes // 4:
             return cls(usage.capacity_bytes, usage.free_bytes)
         return cls(terms.limit_bytes, max(terms.limit_bytes - usage.used_bytes, 0))
@@ -104,14 +104,17 @@ class _Extent(NamedTuple):
 
 def is_low_on_space(disk: VolumeDisk) -> bool:
     """Return whether space stays low once btrfs has freed the deleted snapshots, which it does in the background."""
-    mount_point = disk.mount_point
-    if VolumeSpace.measure(disk).is_low and btrfs.is_deleting_subvolumes(mount_point):
-        run_program("btrfs", "filesystem", "sync", mount_point)  # starts that work
-        deadline = time.monotonic() + _FREEING_SECONDS
-        while btrfs.is_deleting_subvolumes(mount_point) and time.monotonic() < deadline:
-            time.sleep(_FREEING_POLL_SECONDS)  # `btrfs subvolume sync` would sleep for a second
-        sync_file_system(mount_point)
+    if VolumeSpace.measure(disk).is_low and btrfs.is_deleting_subvolumes(disk.mount_point):
+        wait_for_deletions(disk.mount_point)
     return VolumeSpace.measure(disk).is_low
+
+
+def wait_for_deletions(mount_point: Path) -> None:
+    run_program("btrfs", "filesystem", "sync", mount_point)  # starts that work
+    deadline = time.monotonic() + _FREEING_SECONDS
+    while btrfs.is_deleting_subvolumes(mount_point) and time.monotonic() < deadline:
+        time.sleep(_FREEING_POLL_SECONDS)  # `btrfs subvolume sync` would sleep for a second
+    sync_file_system(mount_point)
 
 
 def compact(files: Path) -> Generator[None, None, None]:

@@ -130,7 +130,7 @@ class SpaceGuard:
         if host.available_bytes > host.kept_bytes:
             for volume in self._volumes.values():
                 volume.growth_bytes *= 0.5 ** ((now - self._reviewed_at) / _GROWTH_HALF_LIFE_SECONDS)
-        self._reviewed_at, jobs = now, []
+        self._reviewed_at, jobs = now, list[Job]()
         active = {name: now - each.active_at < _ACTIVE_SECONDS for name, each in self._volumes.items()}
         runways = allowance.share_reserve(host, active) if host.is_critical else {}
         for name in sorted(measured, key=lambda name: not active[name]):
@@ -208,7 +208,8 @@ class SpaceGuard:
 def _first_seen(disk: VolumeDisk, usage: Usage) -> _Volume:
     """A full volume may have been stopped before the worker restarted, so all of its data counts as recent."""
     is_full = usage.free_bytes < allowance.RUNWAY_BYTES // 8
-    return _Volume(disk, usage, disk.backing.path.stat().st_size, growth_bytes=usage.used_bytes if is_full else 0)
+    size_bytes = disk.backing.path.stat().st_size + usage.shared_bytes
+    return _Volume(disk, usage, size_bytes, growth_bytes=usage.used_bytes if is_full else 0)
 
 
 def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, Job]:
@@ -237,7 +238,7 @@ def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, J
 def _plan_critical(volume: _Volume, runway_bytes: int) -> dict[str, Job]:
     """A runway is given once. Space that the pods free beyond it returns to the node's disk."""
     usage = volume.usage
-    has_holes = usage.allocated_bytes + _BUSY_BYTES < usage.capacity_bytes
+    has_holes = usage.allocated_bytes + usage.shared_bytes + _BUSY_BYTES < usage.capacity_bytes
     given_bytes = 0 if has_holes else min(usage.free_bytes, allowance.RUNWAY_BYTES)  # before the worker restarted
     volume.runway_bytes = volume.runway_bytes or max(runway_bytes, given_bytes)
     if volume.is_secure and not has_holes and usage.free_bytes <= 2 * volume.runway_bytes:

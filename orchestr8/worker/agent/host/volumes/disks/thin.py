@@ -3,7 +3,7 @@
     GENERATION/mnt/balloon   a preallocated file that is never written, and so takes none of the node's disk
 
 The capacity is the size of the file system less the balloon. Shrinking the file system instead would have to move data,
-and can fail.
+and can fail. A copy's capacity also includes the data that it reads from its seeds, and so falls as it deletes that.
 """
 
 from __future__ import annotations
@@ -48,9 +48,11 @@ def measure(disk: VolumeDisk, *, with_pending: bool = True) -> Usage:
     """Raises OSError. The caller must have the ``capacity_lock``."""
     with _mounted(disk) as top:
         pending_bytes = btrfs.pending_bytes(top) if with_pending else 0  # first, so that no writeback is missed
-        status, capacity_bytes = os.statvfs(top), btrfs.device_bytes(top) - _balloon_bytes(top)
+        shared_bytes = _shared_bytes(disk, top)
+        capacity_bytes = btrfs.device_bytes(top) - _balloon_bytes(top) + shared_bytes - _sprouting_bytes(disk, top)
+        status = os.statvfs(top)
         used_bytes = capacity_bytes - status.f_bavail * status.f_frsize + pending_bytes
-    return Usage(capacity_bytes, used_bytes, disk.backing.path.stat().st_blocks * BLOCK_BYTES)
+    return Usage(capacity_bytes, used_bytes, disk.backing.path.stat().st_blocks * BLOCK_BYTES, shared_bytes)
 
 
 def is_writable(disk: VolumeDisk) -> bool:
@@ -62,15 +64,21 @@ def set_capacity(disk: VolumeDisk, capacity_bytes: int) -> None:
     """Raises OSError, for example if the volume already holds more than that."""
     with capacity_lock(disk.generation), _mounted(disk) as top:
         if disk.is_thin:
-            if capacity_bytes > btrfs.device_bytes(top):
-                _resize(disk, top, -(-capacity_bytes // MIB) * MIB)
-            _set_balloon(top, (btrfs.device_bytes(top) - capacity_bytes) // MIB * MIB)
+            own_bytes = capacity_bytes - _shared_bytes(disk, top) + _sprouting_bytes(disk, top)
+            if own_bytes > btrfs.device_bytes(top):
+                _resize(disk, top, -(-own_bytes // MIB) * MIB)
+            _set_balloon(top, (btrfs.device_bytes(top) - own_bytes) // MIB * MIB)
+
+
+def remove_balloon(disk: VolumeDisk) -> None:
+    with capacity_lock(disk.generation), _mounted(disk) as top:
+        _set_balloon(top, 0)
 
 
 def grow(disk: VolumeDisk, capacity_bytes: int) -> None:
     """Raise the capacity, unless the guard has lowered it. The guard then raises it as far as the disk allows."""
     with capacity_lock(disk.generation), _mounted(disk) as top:
-        if not _balloon_bytes(top) and capacity_bytes > btrfs.device_bytes(top):
+        if not _balloon_bytes(top) and capacity_bytes > measure(disk).capacity_bytes:
             set_capacity(disk, capacity_bytes)
 
 
@@ -103,7 +111,7 @@ def _trim_without_discards(disk: VolumeDisk, top: Path) -> None:
                     os.posix_fallocate(balloon, offset, _PIECE_BYTES)
             btrfs.commit(top)
             _punch_balloon(disk, top)
-            _set_balloon(top, size_bytes - usage.capacity_bytes)
+            _set_balloon(top, start)
             _resize(disk, top, size_bytes)
         finally:
             set_capacity(disk, usage.capacity_bytes)
@@ -137,12 +145,37 @@ def thickened(disk: VolumeDisk, size_bytes: int) -> Iterator[None]:
         if disk.is_thin:
             with _mounted(disk) as top:
                 _set_balloon(top, 0)
-                for attempt_bytes in range(size_bytes, btrfs.device_bytes(top), _SHRINK_STEP_BYTES):
-                    with contextlib.suppress(OSError):
-                        _resize(disk, top, attempt_bytes)
-                        break
+                if disk.seeds:
+                    _absorb_seeds(disk, top, size_bytes)
+                _shrink_towards(disk, top, size_bytes)
             disk.backing.reserve(size_bytes)
         yield
+
+
+def _absorb_seeds(disk: VolumeDisk, top: Path, size_bytes: int) -> None:
+    """The space is reserved first, because the guard cannot stop this while the caller has the locks."""
+    size_bytes = max(size_bytes, measure(disk).used_bytes // MIB * MIB + 2 * _SHRINK_STEP_BYTES)
+    _shrink_towards(disk, top, size_bytes)
+    disk.backing.reserve(size_bytes)
+    _resize(disk, top, max(size_bytes, btrfs.device_bytes(top)))
+    for device in disk.seeds:
+        disk.absorb_seed(device)
+
+
+def _shrink_towards(disk: VolumeDisk, top: Path, size_bytes: int) -> None:
+    for attempt_bytes in range(size_bytes, btrfs.device_bytes(top), _SHRINK_STEP_BYTES):
+        with contextlib.suppress(OSError):
+            _resize(disk, top, attempt_bytes)
+            return
+
+
+def _sprouting_bytes(disk: VolumeDisk, top: Path) -> int:
+    """A sprout gets a system chunk of 32 MiB that stays almost empty, and must not count as data."""
+    return sum(btrfs.list_chunks(top, btrfs.SYSTEM_CHUNK).values()) if disk.seeds else 0
+
+
+def _shared_bytes(disk: VolumeDisk, top: Path) -> int:
+    return sum(btrfs.read_seed_usage(top).values()) if disk.seeds else 0
 
 
 @contextlib.contextmanager

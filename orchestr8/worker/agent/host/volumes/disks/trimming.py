@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from orchestr8.limits import REWIND_SECONDS
 from orchestr8.rpc.methods.volumes import RESTORES, SnapshotInfo, TrimmedSnapshot
 from orchestr8.util.trees import disk_bytes
-from orchestr8.worker.agent.host.volumes.disks import btrfs, new_data, retention
+from orchestr8.worker.agent.host.volumes.disks import btrfs, kept_seeds, new_data, retention
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
 from orchestr8.worker.agent.host.volumes.disks.snapshots import (
     delete_snapshot,
@@ -61,6 +61,9 @@ class SnapshotTrimmer:
             delete_snapshot(disk, each.snapshot.id)
         if self._hold is not None and self._hold.total_bytes != VolumeSpace.measure(disk).total_bytes:
             self._hold = None
+        if kept_seeds.find_base(disk) is not None and is_low_on_space(disk):
+            kept_seeds.forget(disk.generation)
+            kept_seeds.expire(disk)
         if is_low_on_space(disk):
             deleted += [TrimmedSnapshot(each, for_space=True) for each in self._make_room(disk) if not each.is_periodic]
         else:
