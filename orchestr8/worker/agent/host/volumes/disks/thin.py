@@ -25,6 +25,7 @@ from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
 
 _BALLOON = "balloon"
 _SHRINK_STEP_BYTES, _PIECE_BYTES = 128 * MIB, 2 * MIB
+_TRUNCATION_BYTES = 32 * MIB  # a full btrfs cannot even truncate a file
 _locks: weakref.WeakValueDictionary[tuple[int, str], threading.RLock] = weakref.WeakValueDictionary()
 _locks_lock = threading.Lock()
 
@@ -55,19 +56,19 @@ def measure(disk: VolumeDisk, *, with_pending: bool = True) -> Usage:
     return Usage(capacity_bytes, used_bytes, disk.backing.path.stat().st_blocks * BLOCK_BYTES, shared_bytes)
 
 
-def is_writable(disk: VolumeDisk) -> bool:
-    """btrfs turns read-only when a write to its device fails. Raises OSError."""
-    return not os.statvfs(disk.mount_point).f_flag & os.ST_RDONLY
-
-
 def set_capacity(disk: VolumeDisk, capacity_bytes: int) -> None:
     """Raises OSError, for example if the volume already holds more than that."""
     with capacity_lock(disk.generation), _mounted(disk) as top:
         if disk.is_thin:
             own_bytes = capacity_bytes - _shared_bytes(disk, top) + _sprouting_bytes(disk, top)
-            if own_bytes > btrfs.device_bytes(top):
-                _resize(disk, top, -(-own_bytes // MIB) * MIB)
-            _set_balloon(top, (btrfs.device_bytes(top) - own_bytes) // MIB * MIB)
+            _raise_size(disk, top, own_bytes)
+            try:
+                _set_balloon(top, (btrfs.device_bytes(top) - own_bytes) // MIB * MIB)
+            except OSError as error:
+                if error.errno != errno.ENOSPC or own_bytes <= btrfs.device_bytes(top) - _balloon_bytes(top):
+                    raise
+                _raise_size(disk, top, btrfs.device_bytes(top) + _TRUNCATION_BYTES)
+                _set_balloon(top, (btrfs.device_bytes(top) - own_bytes) // MIB * MIB)
 
 
 def remove_balloon(disk: VolumeDisk) -> None:
@@ -185,6 +186,11 @@ def _mounted(disk: VolumeDisk) -> Iterator[Path]:
         if os.fstat(top).st_dev == disk.generation.stat().st_dev:
             raise OSError(errno.ENOENT, "the volume is not mounted", str(disk.mount_point))
         yield Path(f"/proc/self/fd/{top}")
+
+
+def _raise_size(disk: VolumeDisk, top: Path, size_bytes: int) -> None:
+    if size_bytes > btrfs.device_bytes(top):
+        _resize(disk, top, -(-size_bytes // MIB) * MIB)
 
 
 def _resize(disk: VolumeDisk, top: Path, size_bytes: int) -> None:

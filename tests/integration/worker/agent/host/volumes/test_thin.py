@@ -252,3 +252,13 @@ async def test_reserve_leaves_what_the_node_must_keep_free(host: Path) -> None:
         await create(volumes)
         await until(lambda: any(each.stat().st_size for each in host.glob("state/volumes/.reserve")))
         assert (host / "state/volumes/.reserve").stat().st_size <= 50 * MIB
+
+
+async def test_capacity_of_a_volume_that_has_filled_up_can_be_raised_again(host: Path) -> None:
+    files = await create(start(host))
+    thin.set_capacity(disk_of(files), 2 * GIB)
+    thin.secure(disk_of(files), 30 * MIB)
+    while await write(files / "table", 1000):
+        sync_file_system(files)
+    thin.set_capacity(disk_of(files), GIB)
+    assert 900 * MIB < free(files) < GIB
