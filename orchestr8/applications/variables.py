@@ -39,6 +39,7 @@ VALUES_INFIX = "-env-values-"  # in the name of a Secret with values of `-e`
 PUBLIC_VARIABLES = "orchestr8.io/public-variables"  # on a pod template: the names that an Application's spec has set
 VARIABLES_DIGEST = "orchestr8.io/variables-digest"  # on a pod template: REVISION:DIGEST
 ENV_FILES = "orchestr8.io/env-files"  # on a Deployment: _EnvFiles as JSON
+_FORMER_FILES_MAX = 32
 _KEY_DIGITS = 56  # of the random digits; the others are for a name
 _REFERENCES = {
     "secretRef": "Secret",
@@ -48,11 +49,21 @@ _REFERENCES = {
 }
 
 
-class _EnvFiles(msgspec.Struct):
-    """The absolute paths of the last env files, and a digest of their values, which reveals a later edit."""
+class _EnvFiles(msgspec.Struct, omit_defaults=True):
+    """The absolute paths of the last env files, and a digest of their values, which reveals a later edit.
+
+    The ``former`` files are no longer read, but still hold secrets.
+    """
 
     paths: tuple[str, ...] = ()
     digest: str = ""
+    former: tuple[str, ...] = ()
+
+    def replaced(self, paths: tuple[str, ...], digest: str = "") -> str:
+        """Return the annotation for the next env files."""
+        former = tuple(each for each in dict.fromkeys((*self.paths, *self.former)) if each not in paths)
+        record = _EnvFiles(paths, digest, former[:_FORMER_FILES_MAX])
+        return msgspec.json.encode(record).decode() if paths or former else ""
 
 
 def remembered_env_files(deployment: Document | None) -> tuple[str, ...]:
@@ -60,14 +71,20 @@ def remembered_env_files(deployment: Document | None) -> tuple[str, ...]:
     return _env_files(deployment).paths
 
 
+def all_env_files(deployment: Document | None) -> tuple[str, ...]:
+    """Return the paths of the last and the former env files."""
+    record = _env_files(deployment)
+    return (*record.paths, *record.former)
+
+
 def env_files_annotation(paths: tuple[str, ...]) -> dict[str, str]:
-    return {ENV_FILES: msgspec.json.encode(_EnvFiles(paths)).decode()} if paths else {}
+    return {ENV_FILES: _EnvFiles().replaced(paths)} if paths else {}
 
 
 def keep_env_files(restored: Document, before: Document) -> None:
     """Keep the paths across a rollback. The digest stays that of the restored values, which are not an edit."""
-    record = _EnvFiles(remembered_env_files(before), _env_files(restored).digest)
-    set_annotation(restored, ENV_FILES, msgspec.json.encode(record).decode() if record.paths else "")
+    record = _env_files(before)
+    set_annotation(restored, ENV_FILES, record.replaced(record.paths, _env_files(restored).digest))
 
 
 def env_file_options(paths: tuple[str, ...]) -> str:
@@ -125,8 +142,8 @@ def update_variables(app: DeployOptions, deployment: Document, live: Document | 
         lists["envFrom"] = sources
         set_annotation(template, OWN_SECRET, name)
     if app.env_file is not None and not _skips_env_file(app, live, facts):
-        record = _EnvFiles(app.env_file_paths, _digest(app, facts, _encoded(app.env_file)))
-        set_annotation(deployment, ENV_FILES, msgspec.json.encode(record).decode() if record.paths else "")
+        digest = _digest(app, facts, _encoded(app.env_file))
+        set_annotation(deployment, ENV_FILES, _env_files(live).replaced(app.env_file_paths, digest))
     for field, items in lists.items():
         container.pop(field, None)
         if items:

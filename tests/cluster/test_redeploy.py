@@ -200,7 +200,8 @@ def test_files_with_secrets_stay_out_of_the_image(host: Host) -> None:
     host.write_application("vault", "vault", more="COPY . /sent")
     for name in (".env", "prod.env", "token", "public"):
         host.write(f"vault/{name}", "KEY=value\n")
-    for options in ("--env-file vault/prod.env --build-secret id=token,src=vault/token", "--no-cache"):
+    first = "--env-file vault/prod.env --build-secret id=token,src=vault/token"
+    for options in (first, "--env-file vault/.env", "--no-cache"):
         host(f"orchestr8 deploy vault {options}")
         sent = host("orchestr8 exec app/vault -- sh -c 'echo $KEY; ls -A /sent'").split()
         assert {"value", "public"} <= set(sent) and not {".env", "prod.env", "token"} & set(sent)

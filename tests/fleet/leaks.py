@@ -32,6 +32,8 @@ def find_leaks(fleet: Fleet) -> list[str]:
     places = [*_ask_the_api(fleet), *_run_commands(fleet), *_visit(fleet), *_read_images(fleet, secrets)]
     places.append(("alerts", json.dumps([body for _, body in fleet.alerts.got])))
     places.append(("an export without Secrets", fleet.shell("orchestr8 export - --no-secrets", quiet=True)))
+    as_viewer = f"KUBECONFIG={fleet.viewer_kubeconfig} orchestr8 export - --no-secrets"
+    places.append(("a viewer's export", fleet.shell(as_viewer, quiet=True)))
     leaks = [f"{kind} in {name}" for name, text in places for kind in find_secrets(secrets, text)]
     exported = find_secrets(secrets, fleet.shell("orchestr8 export - --for-kubernetes", quiet=True))
     assert "Compose variable" in exported, "the applications' own Secrets belong in the export"

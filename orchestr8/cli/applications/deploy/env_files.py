@@ -10,7 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from orchestr8.applications.objects import DeployOptions, Document
-from orchestr8.applications.variables import env_file_options, remembered_env_files
+from orchestr8.applications.variables import all_env_files, env_file_options, remembered_env_files
 from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.objects.env_files import read_env_files
 from orchestr8.cli.output import printing
@@ -50,7 +50,7 @@ def with_remembered_env_files(app: DeployOptions, deployment: Document | None, d
 
 def without_env_files(source: BuildRequest, app: DeployOptions, deployment: Document | None) -> BuildRequest:
     """Keep the env files out of the image. A colleague's checkout has the remembered ones under another path."""
-    remembered = [Path(each) for each in remembered_env_files(deployment) if "\0" not in each]
+    remembered = [Path(each) for each in all_env_files(deployment) if "\0" not in each]
     files = (*map(Path, app.env_file_paths), *remembered, *(source.directory / each.name for each in remembered))
     return dataclasses.replace(source, secret_files=(*source.secret_files, *files))
 

@@ -16,6 +16,7 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.fields import change
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, with_metadata
+from orchestr8.master.controllers.cluster.default_roles import AGGREGATE_TO_VIEWER
 from orchestr8.store.plan import Create, Update, Write
 from orchestr8.store.view import View
 
@@ -72,5 +73,6 @@ def class_writes(view: View, definition_name: str, metadata: ObjectMeta, content
 
 def aggregated_role(prefix: str, to: str, group: str, plurals: tuple[str, ...], verbs: tuple[str, ...]) -> ClusterRole:
     """Return the role that adds permissions to the default role ``to``."""
-    meta = ObjectMeta(name=f"orchestr8:{prefix}-{to}", labels={f"{AGGREGATE_TO}{to}": "true"})
+    label = AGGREGATE_TO_VIEWER if to == "viewer" else f"{AGGREGATE_TO}{to}"
+    meta = ObjectMeta(name=f"orchestr8:{prefix}-{to}", labels={label: "true"})
     return ClusterRole(metadata=meta, rules=(PolicyRule(api_groups=(group,), resources=plurals, verbs=verbs),))

@@ -39,7 +39,7 @@ _CONNECT_SUBRESOURCES = ("attach", "exec", "portforward", "proxy")
 _SYSTEM_SUBRESOURCES = ("binding", "finalize", "log", "status")
 
 _Row = tuple[str, str]  # group, resource
-_AGGREGATE_TO_VIEWER = "orchestr8.io/aggregate-to-viewer"
+AGGREGATE_TO_VIEWER = "orchestr8.io/aggregate-to-viewer"
 _AGGREGATE_TO_DEVELOPER = "orchestr8.io/aggregate-to-developer"
 _VIEW, _EDIT, _ADMIN = (f"{rbac.AGGREGATE_TO}{role}" for role in ("view", "edit", "admin"))
 _AUTOSCALER_ROLE = "system:controller:horizontal-pod-autoscaler"  # metrics adapters authorize this account
@@ -185,7 +185,7 @@ _ROLES = (
     _role("system:aggregate-to-view", *view_rules(), to=_VIEW),
     _role("system:aggregate-to-edit", *edit_rules(), to=_EDIT),
     _role("system:aggregate-to-admin", *admin_rules(), to=_ADMIN),
-    _role("orchestr8:aggregate-to-viewer", *viewer_rules(), to=_AGGREGATE_TO_VIEWER),
+    _role("orchestr8:aggregate-to-viewer", *viewer_rules(), to=AGGREGATE_TO_VIEWER),
     _role(
         "orchestr8:aggregate-to-developer",
         _rule(operation.PLURAL, "create", group=operation.GROUP),
@@ -194,7 +194,7 @@ _ROLES = (
     _aggregate_role("view", _VIEW, to=_EDIT),
     _aggregate_role("edit", _EDIT, to=_ADMIN),
     _aggregate_role("admin", _ADMIN),
-    _aggregate_role("orchestr8:viewer", _VIEW, _AGGREGATE_TO_VIEWER),
+    _aggregate_role("orchestr8:viewer", _VIEW, AGGREGATE_TO_VIEWER),
     _aggregate_role(rbac.DEVELOPER_ROLE, _EDIT, _AGGREGATE_TO_DEVELOPER),
     # roles for all users
     _role(

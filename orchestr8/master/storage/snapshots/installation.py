@@ -25,10 +25,11 @@ WATCHED_KINDS = ("CustomResourceDefinition", "ClusterRole", CLASS_KIND)
 NAMES = tuple(f"{plural}.{GROUP}" for plural in ("volumesnapshotclasses", "volumesnapshotcontents", "volumesnapshots"))
 
 _ALL = Key("CustomResourceDefinition", "", "")
-# A VolumeSnapshotContent can name any namespace's data, so only cluster administrators have access to contents.
+# A VolumeSnapshotContent can name any namespace's data, so only cluster administrators may write contents.
 _ROLES = (
     aggregated_role("volume-snapshots", "view", GROUP, ("volumesnapshots",), READ),
     aggregated_role("volume-snapshots", "edit", GROUP, ("volumesnapshots",), WRITE),
+    aggregated_role("volume-snapshots", "viewer", GROUP, ("volumesnapshotclasses", "volumesnapshotcontents"), READ),
 )
 
 
