@@ -102,6 +102,14 @@ class WalFiles:
         self._write("wal", "position", msgspec.json.encode(position))
         self.remove(*(each for each in self._names("wal") if _number_of(each) < following))
 
+    def uploaded_segments(self) -> range:
+        """Return the full segments that the archive has without a gap up to the present."""
+        position = self._stored_position()
+        return range(position.start, position.next) if position else range(0)
+
+    def spooled_segments(self) -> list[int]:
+        return [_number_of(each) for each in self._names("wal")]
+
     def stop_archiving(self) -> None:
         self.remove("position", "flush", *self._names("wal"))
 
@@ -147,9 +155,13 @@ class WalFiles:
         self._write(REPLAY, "until", f"{until.astimezone(dt.UTC) if until else dt.datetime.max:%F %T.%f}".encode())
 
     def _position(self, repository: str) -> WalPosition | None:
+        position = self._stored_position()
+        return position if position and position.repository == repository else None
+
+    def _stored_position(self) -> WalPosition | None:
         with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
             position = msgspec.json.decode(self._read("wal/position"), type=WalPosition)
-            if position.repository == repository and re.fullmatch("[0-9a-f]{0,32}", position.parent + position.head):
+            if re.fullmatch("[0-9a-f]{0,32}", position.parent + position.head):
                 return position
         return None
 

@@ -7,23 +7,27 @@ All volumes get their periodic snapshots at the same tick, so that an applicatio
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
+from pathlib import Path
 
 import trio
 
 from orchestr8.api.core.events import EventSubject, PurgedData
 from orchestr8.api.meta import ObjectReference
 from orchestr8.api.storage import growth
+from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
 from orchestr8.api.storage.volume import BUSY, RESTORE_POINT_DELETED, PersistentVolume
 from orchestr8.error_boundary import raising
 from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
-from orchestr8.rpc.methods.volumes import TrimmedSnapshot
+from orchestr8.rpc.methods.volumes import SnapshotReference, TrimmedSnapshot
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks.uploaded_wal import find_snapshots_of_backlog
 
 _RESYNC_SECONDS = 5.0
 _GROWTH_SECONDS = 15.0  # a volume that has not grown by then probably cannot
@@ -85,6 +89,17 @@ class DiskKeeper:
         except VolumeFailed as error:
             regarding = EventSubject("PersistentVolume", name, uid=volume.metadata.uid)
             self._context.outbox.event(regarding, "Warning", "SnapshotFailed", f"No periodic snapshot: {error.message}")
+        await self._release_uploaded_wal(volume)
+
+    async def _release_uploaded_wal(self, volume: PersistentVolume) -> None:
+        """Only the masters' record shows that a volume has an archive, because any pod can create its files."""
+        name, archive = volume.metadata.name, read_backup_status(volume).archive
+        if archive is None or archive.error or not archive.ranges or self._disks.holds_snapshots(name):
+            return
+        with contextlib.suppress(OSError, VolumeFailed):  # only the primary of a replicated volume has the snapshots
+            files = Path(await self._context.host.volumes.ensure_directory(name, make=False))
+            for each in await trio.to_thread.run_sync(find_snapshots_of_backlog, files, archive.ranges[-1][0]):
+                await self._disks.delete_snapshot(SnapshotReference(volume=name, id=each))
 
     def _awaits_growth(self, volume: PersistentVolume) -> bool:
         """Return whether the volume has just asked for more space, which a fast migration may need before it comes."""
