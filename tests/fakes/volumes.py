@@ -172,6 +172,9 @@ class FakeVolumes:
         self.mounted[(pod_uid, volume)] = f"{share.server}:{share.path}"
         return f"/fake/mounts/{pod_uid}/{volume}"
 
+    async def find_share(self, pod_uid: str, volume: str) -> str:
+        raise VolumeFailed("this host has no NFS classes")
+
     async def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
         await trio.lowlevel.checkpoint()
         self.mounted[(pod_uid, volume)] = path

@@ -32,6 +32,10 @@ class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     has_changed_database: bool = False
     had_command: bool = False
 
+    @property
+    def may_be_inconsistent(self) -> bool:
+        return bool(self.changed) and not self.had_command
+
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A backup or a trial restore. ``error`` is empty if it succeeded. ``failures`` counts failures in a row.
@@ -103,7 +107,7 @@ def describe_doubt(status: VolumeBackupStatus) -> str:
         return ""
     if status.verified is not None and status.verified.error:
         return ", but the trial restore FAILED"
-    return ", but may be inconsistent" if status.last.changed and not status.last.had_command else ""
+    return ", but may be inconsistent" if status.last.may_be_inconsistent else ""
 
 
 def _counted(previous: Attempt | None, attempt: Attempt) -> Attempt:

@@ -9,11 +9,13 @@ import msgspec
 
 EXCLUDED, NO_TARGET, NO_BACKUP_YET = "Excluded", "NoTarget", "NoBackupYet"
 TARGET_UNREACHABLE, UNSUPPORTED, TEMPORARY = "TargetUnreachable", "Unsupported", "Temporary"
+FILES_CHANGED = "FilesChanged"
 _WHY = {
     EXCLUDED: "excluded from backups",
     NO_TARGET: "the cluster has no backup target",
     NO_BACKUP_YET: "no backup yet",
     TARGET_UNREACHABLE: "the backup target cannot be reached",
+    FILES_CHANGED: "files changed during its last backup",
     UNSUPPORTED: "such a volume cannot be backed up",
     TEMPORARY: "deleted with each pod",
 }
@@ -39,7 +41,7 @@ class UnprotectedData(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     @property
     def awaits_backup(self) -> bool:
         """Return whether the data is like any other claim's, except that no backup of it is available now."""
-        return self.reason in (NO_TARGET, NO_BACKUP_YET, TARGET_UNREACHABLE)
+        return self.reason in (NO_TARGET, NO_BACKUP_YET, TARGET_UNREACHABLE, FILES_CHANGED)
 
     @property
     def is_per_node(self) -> bool:

@@ -103,14 +103,26 @@ class ListRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     repository: Repository
 
 
+class DatabaseServer(msgspec.Struct, frozen=True, rename="camel"):
+    """The only pod that can write to a managed database's volume, and its name for that volume."""
+
+    pod_uid: str
+    volume: str
+
+
 class BackupRequest(ListRequest, frozen=True, kw_only=True):
-    """A volume is on the node's disk, on ``export``, or a CSI volume that the pod ``mounted_by`` has mounted."""
+    """A volume is on the node's disk, on ``export``, or a CSI volume that the pod ``mounted_by`` has mounted.
+
+    No file of a volume that ``is_database`` may change during the copy. ``server`` runs on this node.
+    """
 
     name: str
     volume_uid: str
     is_manual: bool = False
     export: NfsExport | None = None
     mounted_by: str = ""
+    is_database: bool = False
+    server: DatabaseServer | None = None
 
 
 class PruneRequest(ListRequest, frozen=True, kw_only=True):

@@ -110,6 +110,7 @@ class Restic:
         is_live_copy: bool = False,
         is_manual: bool = False,
         is_trusted: bool = False,
+        is_database: bool = False,
         base: WalBase | None = None,
         pause: Guard | None = None,
         on_progress: OnProgress = _ignore_progress,
@@ -127,9 +128,8 @@ class Restic:
                 async def attempt(guard: Guard | None) -> BackupRecord:
                     earlier = complete_backups(await self.list_snapshots())
                     labels = [tags.LIVE_COPY, *flags] if is_live_copy and guard is None else flags
-                    return await save_backup(
-                        self._invocation, earlier, directory, files, volume_uid, labels, on_progress, guard
-                    )
+                    arguments = earlier, directory, files, volume_uid, labels, on_progress, guard
+                    return await save_backup(self._invocation, *arguments, is_database=is_database)
 
                 async def save(guard: Guard | None) -> BackupRecord:
                     return await self._creating_repository(functools.partial(attempt, guard))

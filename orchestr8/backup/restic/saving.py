@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import functools
 import os
 import secrets
 import stat
@@ -40,6 +41,8 @@ async def save_backup(
     flags: Sequence[str],
     on_progress: OnProgress,
     guard: Guard | None = None,
+    *,
+    is_database: bool = False,
 ) -> BackupRecord:
     """Make one attempt. ``source`` is where restic reads ``directory``, and ``earlier`` are the complete backups."""
     now = dt.datetime.now(dt.UTC)
@@ -95,7 +98,8 @@ async def save_backup(
         # restic skips deleted files silently, even if the whole volume was deleted.
         if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
             raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
-        if is_live_copy and (changed := await trio.to_thread.run_sync(survey.changed_files, abandon_on_cancel=True)):
+        find_changes = functools.partial(survey.changed_files, is_database=is_database)
+        if is_live_copy and (changed := await trio.to_thread.run_sync(find_changes, abandon_on_cancel=True)):
             saved = Snapshot(id=snapshot_id, time=now, tags=tuple(shared))
             await save_note(invocation, saved, tags.files_tags(tags.CHANGED, changed))
         is_complete.set()

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator, Sequence
 import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.backup.restic.messages import BackupRecord, Retention, WalBase
+from orchestr8.backup.restic.messages import DATABASE_CHANGED, BackupRecord, Retention, WalBase
 from orchestr8.util.digits import is_whole_number
 
 FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
@@ -149,5 +149,7 @@ def unlisted_snapshots(
 
 
 def _is_doubtful(backup: Snapshot) -> bool:
+    """A trial restore clears only SQLite databases. A server can start on files that do not match each other."""
     record = backup.to_record()
-    return bool(record.corrupt) or (record.has_changed_database and SOUND not in backup.tags)
+    is_cleared = SOUND in backup.tags and all(each.reason == DATABASE_CHANGED for each in record.changed.examples)
+    return bool(record.corrupt) or (bool(record.changed) and not is_cleared)

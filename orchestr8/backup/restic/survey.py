@@ -2,7 +2,7 @@
 
 A copy of a file that was rewritten in place may mix old and new parts. A file that is new, was replaced by a rename or
 only grew is at worst cut short, as after a crash, and is not reported. A SQLite database is reported after any change,
-because it must also match its WAL or journal.
+because it must also match its WAL or journal. So is every file of a managed database.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class VolumeSurvey:
         # A file server has its own clock, so the volume's newest timestamp marks the start of the copy.
         self._started_ns = max((each.ctime_ns for each in recent), default=0)
 
-    def changed_files(self) -> FileNotes:
+    def changed_files(self, *, is_database: bool = False) -> FileNotes:
         """Return the files that were rewritten since the survey, with SQLite databases first."""
         databases = others = FileNotes()
         with ConfinedDirectory(self._root) as volume:
@@ -84,6 +84,9 @@ class VolumeSurvey:
                 if not stat.S_ISREG(status.st_mode) or not self._was_written(entry, status):
                     continue
                 if entry.name.endswith("-shm"):  # SQLite rebuilds this index of the WAL, and readers also write it
+                    continue
+                if is_database:  # a new log file can make the server delete one that the copy needs
+                    others = others.adding(entry.relative_path, "written")
                     continue
                 with contextlib.suppress(OSError), entry.open_file() as file:
                     head = os.pread(file, _HEAD_BYTES, 0)

@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Sequence
 from shlex import quote
 
+import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
@@ -23,6 +24,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.applications.clone import SKIP, is_skipped
@@ -220,6 +222,8 @@ async def _restore(session: CloneSession, name: str) -> None:
             "--from-backup"
         )
         raise OperationFailed(f"cannot restore claim {name}: {cause}", "" if at else hint)
+    if changed := msgspec.convert(operation.status.result.get("changed", {}), FileNotes):
+        session.run.print(WARNING, f"{name} may be inconsistent: {changed.describe()} changed during its backup")
     if at:
         restored = dt.datetime.fromisoformat(operation.status.result["at"]).astimezone(at.tzinfo)
         session.run.print(NOTE, f"Restored {name} as of {restored:%F %T%z}: {operation.status.result['note']}")

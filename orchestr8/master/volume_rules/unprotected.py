@@ -19,6 +19,7 @@ from orchestr8.api.storage.host_directory import is_system_path
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.unprotected_data import (
     EXCLUDED,
+    FILES_CHANGED,
     NO_BACKUP_YET,
     NO_TARGET,
     TARGET_UNREACHABLE,
@@ -138,9 +139,11 @@ def _of_claim(view: View, claim: PersistentVolumeClaim, *, is_written: bool) -> 
         return data(reason=EXCLUDED)
     if (target := read_target(view)) is None:
         return data(reason=NO_TARGET)
-    if volume is None or status_in(target, volume).last is None:
+    if volume is None or (last := status_in(target, volume).last) is None:
         return data(reason=NO_BACKUP_YET)
-    return data(reason=TARGET_UNREACHABLE) if read_outage(view) is not None else None
+    if read_outage(view) is not None:
+        return data(reason=TARGET_UNREACHABLE)
+    return data(reason=FILES_CHANGED) if last.may_be_inconsistent else None
 
 
 def _written_paths(spec: PodSpec) -> dict[str, str]:

@@ -61,7 +61,7 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         state = OLD
     elif status.verified is not None and status.verified.error:
         state, error = UNVERIFIED, status.verified.error
-    elif status.last.changed and not status.last.had_command:
+    elif status.last.may_be_inconsistent:
         state = CHANGED
     return BackupHealth(state=state, last=status.last, verified=status.verified, error=error)
 

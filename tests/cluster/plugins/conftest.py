@@ -9,6 +9,11 @@ from tests.cluster.lab import registry
 from tests.cluster.plugins.drivers import Driver, Storage
 from tests.cluster.space import Space, wait_schedulable
 
+_MOUNT_HELPER = """#!/bin/sh
+[ ! -e {export}/denied-$(hostname) ] || {{ echo access denied by server >&2; exit 32; }}
+exec mount --bind "${{1#nas.example:}}" "$2"
+"""
+
 
 @pytest.fixture(scope="package")
 def plugin_cluster(session_lab_of):
@@ -37,6 +42,18 @@ def storage(plugin_cluster, here, tmp_path_factory):
     """The storage system, whose driver runs as a pod on w2."""
     with Storage(plugin_cluster, here, tmp_path_factory.mktemp("csi")) as system:
         yield system
+
+
+@pytest.fixture(scope="package")
+def export(plugin_cluster, tmp_path_factory):
+    """The directory of the class `nas`."""
+    path = tmp_path_factory.mktemp("export")
+    overlay = "mount -t overlay -o lowerdir=/usr/sbin,upperdir=/run/nfs/up,workdir=/run/nfs/work o /usr/sbin"
+    for host in plugin_cluster.workers:
+        host.write("/root/mount.nfs", _MOUNT_HELPER.format(export=path), 0o755)
+        host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
+    plugin_cluster.cli("volume", "class", "add", "nas", "--nfs", f"NAS.example:{path}/")
+    return path
 
 
 @pytest.fixture

@@ -16,22 +16,6 @@ from tests.cluster.volumes.attacks import swap_attack
 from tests.cluster.volumes.objects import ended, event_when, mount, output, user, volume_of
 from tests.support.volumes.nfs_class import check_backup_and_trash, shared_claim
 
-HELPER = """#!/bin/sh
-[ ! -e {export}/denied-$(hostname) ] || {{ echo access denied by server >&2; exit 32; }}
-exec mount --bind "${{1#nas.example:}}" "$2"
-"""
-
-
-@pytest.fixture(scope="module")
-def export(plugin_cluster, tmp_path_factory):
-    path = tmp_path_factory.mktemp("export")
-    overlay = "mount -t overlay -o lowerdir=/usr/sbin,upperdir=/run/nfs/up,workdir=/run/nfs/work o /usr/sbin"
-    for host in plugin_cluster.workers:
-        host.write("/root/mount.nfs", HELPER.format(export=path), 0o755)
-        host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
-    plugin_cluster.cli("volume", "class", "add", "nas", "--nfs", f"NAS.example:{path}/")
-    return path
-
 
 def test_claim_is_shared_between_nodes_and_has_backups_and_a_trash(cluster, here, export, backup_target, tmp_path):
     nodes = itertools.cycle(("w1", "w2"))

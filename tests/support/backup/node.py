@@ -55,8 +55,8 @@ class BackupNode:
     async def files(self) -> Path:
         return Path(await self.volumes.ensure_directory(VOLUME, make=True))
 
-    async def back_up(self) -> BackupRecord:
-        request = BackupRequest(repository=self.repository, name=VOLUME, volume_uid="uid")
+    async def back_up(self, **options: Any) -> BackupRecord:
+        request = BackupRequest(repository=self.repository, name=VOLUME, volume_uid="uid", **options)
         return msgspec.convert(await self.call("backup.create", request), BackupRecord)
 
     async def backups(self) -> list[BackupRecord]:

@@ -35,7 +35,7 @@ def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> t
         for pod in view.list(Pod, claim.metadata.namespace)
         if pod.spec.node_name
         and not (pod.has_finished or is_mount_pod(pod))
-        and (names := _volume_names(pod, claim.metadata.name))
+        and (names := volume_names(pod, claim.metadata.name))
     ]
     for pod, names in sorted(mounts, key=lambda each: (not each[0].is_ready, each[0].metadata.name)):
         statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
@@ -99,7 +99,7 @@ def audit_exec(deps: FeatureDeps, user: str, pod: Pod, route: str) -> None:
     deps.audit.record(entry)
 
 
-def _volume_names(pod: Pod, claim: str) -> set[str]:
+def volume_names(pod: Pod, claim: str) -> set[str]:
     """Return the names under which the pod refers to the claim."""
     return {
         volume.name

@@ -29,6 +29,7 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume, claim_arguments, is_locally_provisioned
+from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.error_boundary import raising
@@ -209,6 +210,8 @@ class BackupRunner:
     async def _create(self, progress: Progress, is_manual: bool) -> restic_rpc.BackupRecord:
         claim, volume, repository = self._bound.claim, self._bound.volume.metadata, self._repository()
 
+        is_database = ENGINE_LABEL in claim.metadata.labels
+
         async def read_from(pod: Pod | None) -> restic_rpc.BackupRecord:
             if pod is not None:  # its node also prunes, because no other node may have the password
                 self._node = pod.spec.node_name or ""
@@ -218,15 +221,20 @@ class BackupRunner:
                 volume_uid=volume.uid,
                 is_manual=is_manual,
                 export=volume_export(self._bound.volume),
-                mounted_by=pod.metadata.uid if pod is not None else "",
+                mounted_by=pod.metadata.uid if pod is not None and self._bound.volume.spec.csi is not None else "",
+                is_database=is_database,
+                server=_database_server(claim, pod) if is_database else None,
             )
             return await call_restic(
                 self._deps.sessions, self._node, restic_rpc.BACKUP_CREATE, request, progress.report
             )
 
+        user = current_user(self._deps.store.view(), claim)
         if self._bound.volume.spec.csi is None:
-            return await read_from(None)
-        if (user := current_user(self._deps.store.view(), claim)) is not None:
+            # Any node can read an export, but only the server's node can pause it.
+            may_pause = is_database and volume_export(self._bound.volume) and _database_server(claim, user)
+            return await read_from(user if may_pause else None)
+        if user is not None:
             return await read_from(user)
         return await with_mount_pod(self._deps, claim, read_from, gives_way=not allows_many_nodes(self._bound.volume))
 
@@ -281,6 +289,13 @@ async def doubt_backups(
     with suppress(Orchestr8Error):  # the caller's own result matters more
         bound = listing.find(deps.store.view(), namespace, claim)
         await BackupRunner(deps, bound).request_trial(listed)
+
+
+def _database_server(claim: PersistentVolumeClaim, pod: Pod | None) -> restic_rpc.DatabaseServer | None:
+    """Return None unless the pod is running, and no other pod can use the claim."""
+    if pod is None or pod.status.phase != "Running" or "ReadWriteOncePod" not in claim.spec.access_modes:
+        return None
+    return restic_rpc.DatabaseServer(pod.metadata.uid, min(hook.volume_names(pod, claim.metadata.name)))
 
 
 def _describe_trial(backup: restic_rpc.BackupRecord, report: restic_rpc.TrialReport, server: str) -> str:

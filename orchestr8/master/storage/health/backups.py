@@ -86,6 +86,7 @@ def describe_backup(health: BackupHealth, now: dt.datetime) -> str:
         return _WITHOUT_BACKUP.get(health.state, "no backup")
     trial = _describe_trial(health.last, health.verified, now)
     source = "live copy" if health.last.is_live_copy else "snapshot"
+    source += " that may be inconsistent" if health.last.may_be_inconsistent else ""
     where = ", but the backup target cannot be reached" if health.state == states.UNREACHABLE else ""
     return f"a backup that is {age(health.last.at, now)} old ({source}, {trial}){where}"
 

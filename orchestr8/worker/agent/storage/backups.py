@@ -87,15 +87,16 @@ class VolumeBackupService:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
                 async with self._files_to_back_up(request) as files:
                     # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
-                    may_pause = not (files.is_snapshot or request.export or request.mounted_by)
+                    is_shared = bool(request.export or request.mounted_by) and request.server is None
                     pause = functools.partial(freezer.paused, files.path, Path(self._volumes.root))
                     backup = await restic.back_up(
                         Path(files.path),
                         volume_uid=request.volume_uid,
                         is_live_copy=not files.is_snapshot,
                         is_manual=request.is_manual,
+                        is_database=request.is_database,
                         base=await read_base(Path(files.path)) if files.is_snapshot else None,
-                        pause=pause if may_pause else None,
+                        pause=None if files.is_snapshot or is_shared else pause,
                         on_progress=on_progress,
                     )
                 # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
@@ -109,6 +110,9 @@ class VolumeBackupService:
         if request.mounted_by:
             async with mounted_files(self._plugins, request.mounted_by, request.name) as path:
                 yield FrozenFiles(path=str(path))
+        elif request.export and request.server:
+            # Each NFS mount has its own cache, so only the server's mount shows its writes at once.
+            yield FrozenFiles(path=await self._volumes.find_share(request.server.pod_uid, request.server.volume))
         else:
             async with self._volumes.opened(request.export) as volumes, volumes.frozen(request.name) as files:
                 yield files

@@ -25,9 +25,11 @@ def choose_only_copy(
 ) -> TrashEntry | None:
     """Return the next entry whose loss is needed to free the ``missing`` amount, or None if all would not suffice.
 
-    ``entries`` is oldest first. Those with an outdated backup go before those with none.
+    ``entries`` is oldest first. Those with an outdated backup go before those with none, or with a doubtful one.
     """
-    ordered = sorted(entries, key=lambda pair: pair[0].origin.last_backup_at is None)
+    ordered = sorted(
+        entries, key=lambda pair: pair[0].origin.last_backup_at is None or bool(pair[0].origin.backup_doubt)
+    )
     amounts = [contents.inodes if counts_inodes else contents.size_bytes for _, contents in ordered]
     surplus = sum(amounts) - missing
     if surplus < 0:

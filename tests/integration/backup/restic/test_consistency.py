@@ -143,6 +143,18 @@ async def test_writer_that_cannot_be_paused_makes_it_a_live_copy(tmp_path: Path)
     assert backup.is_live_copy and backup.changed
 
 
+async def test_any_write_to_a_database_that_cannot_be_paused_is_reported(tmp_path: Path) -> None:
+    node = node_in(tmp_path)
+    log = await node.files() / "appendonly.aof"
+    log.write_text("set\n")
+    with subprocess.Popen(["sh", "-c", 'while echo set >>"$1"; do sleep 0.01; done', "sh", log]) as process:
+        try:
+            backup = await node.back_up(is_database=True)
+        finally:
+            process.kill()
+    assert backup.is_live_copy and backup.changed.describe() == "appendonly.aof (written)"
+
+
 async def test_idle_files_and_neighbours_are_not_paused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = node_in(tmp_path)
     files = await node.files()

@@ -50,14 +50,17 @@ def test_retention_keeps_the_newest_backup_of_each_period() -> None:
         (["quiet", "quiet", "changed", "changed"], {1, 3}),
         (["quiet sound", "quiet", "quiet corrupt"], {0, 1, 2}),
         (["changed corrupt", "quiet sound", "changed sound"], {2}),
+        (["quiet", "quiet", "written", "written"], {1, 3}),
+        (["quiet", "written sound"], {0, 1}),
     ],
 )
 def test_doubtful_backups_never_displace_the_last_sound_one(history: list[str], kept: set[int]) -> None:
     files, snapshots = FileNotes().adding("a,b.db", DATABASE_CHANGED), []
+    others = {"sound": ["sound"], "written": files_tags("changed", FileNotes().adding("pg_control", "written"))}
     for day, words in enumerate(history):
         snapshots += run(day)
         for word in words.removeprefix("quiet").split():
-            tags = (*snapshots[-1].tags[:2], *([word] if word == "sound" else files_tags(word, files)))
+            tags = (*snapshots[-1].tags[:2], *others.get(word, files_tags(word, files)))
             snapshots.append(Snapshot(id=f"{word}{day}", time=snapshots[-1].time, hostname="orchestr8-note", tags=tags))
     expired = expired_snapshots(snapshots, "v", Retention(last=1, daily=0, weekly=0, monthly=0))
     assert expired == [each for each in snapshots if int(each.tag("run")) not in kept]

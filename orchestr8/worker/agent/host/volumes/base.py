@@ -323,6 +323,10 @@ class VolumeHost(Protocol):
         """Mount an NFS share for the pod and return the mount point. Idempotent. Raises VolumeFailed."""
         ...
 
+    async def find_share(self, pod_uid: str, volume: str) -> str:
+        """Return where ``mount`` has mounted a pod's share. Raises VolumeFailed if it is gone or does not respond."""
+        ...
+
     async def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
         """Bind-mount a hostPath volume of type ``kind`` and return the mount point. Raises VolumeFailed.
 

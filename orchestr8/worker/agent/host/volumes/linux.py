@@ -310,6 +310,13 @@ class LinuxVolumes:
         self._nfs.add_mount(pod_uid, share.server, target)
         return target
 
+    async def find_share(self, pod_uid: str, volume: str) -> str:
+        target, is_mounted = await self._in_thread(self._mounts.share_mount_point, pod_uid, volume)
+        if not is_mounted:
+            raise VolumeFailed("the pod that used the volume has just stopped: try again")
+        await self.check_responsive(target)
+        return target
+
     async def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
         return await self._in_thread(self._mounts.host_path, pod_uid, volume, prefix, path, kind)
 

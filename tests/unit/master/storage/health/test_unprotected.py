@@ -29,6 +29,11 @@ def foreign_claim():
     return [claimed()[0], made("PersistentVolume", "pv-data", {"namespace": ""}, spec=spec)]
 
 
+def changed_claim(**fields):
+    changed = {"count": 1, "examples": [{"path": "pg_control", "reason": "written"}]}
+    return claimed(backup=BACKED_UP | {"last": BACKED_UP["last"] | {"changed": changed, **fields}})
+
+
 def excluded_claim():
     claim, volume = claimed(backup=BACKED_UP)
     return [with_metadata(claim, **EXCLUDED), volume]
@@ -41,6 +46,8 @@ def excluded_claim():
         (workload(CLAIM), claimed(backup=BACKED_UP), ("claim data", "NoTarget")),
         (workload(CLAIM), [TARGET, *claimed()], ("claim data", "NoBackupYet")),
         (workload(CLAIM), [TARGET, *claimed(backup=BACKED_UP | {"target": "other"})], ("claim data", "NoBackupYet")),
+        (workload(CLAIM), [TARGET, *changed_claim()], ("claim data", "FilesChanged")),
+        (workload(CLAIM), [TARGET, *changed_claim(hadCommand=True)], None),
         (workload(CLAIM), [TARGET, *excluded_claim()], ("claim data", "Excluded")),
         (workload(CLAIM), [TARGET, *foreign_claim()], ("claim data", "Unsupported")),
         (workload(CLAIM, {"readOnly": True}), [TARGET, *foreign_claim()], None),
