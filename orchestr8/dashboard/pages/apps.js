@@ -1,6 +1,7 @@
 // The start page: the worst problems and the applications. With a namespace and a name, it shows one application.
 
 import { APPLICATION, healthOf, lastBackupOf, urlLink } from "../components/application/summary.js";
+import { diskBytes, diskUse, followVolumes } from "../components/disk_use.js";
 import { imageTag, muted, nameColumns, scopeOption, stateColumn } from "../components/object_parts.js";
 import { groupByCause, OUT_OF_CONTACT, problemList, problemsIn } from "../components/problem_list.js";
 import { rollBackRemedy } from "../components/rollback_remedy.js";
@@ -41,6 +42,9 @@ async function worstProblems(page) {
 }
 
 async function applicationList(page) {
+  let applications = [];
+  const show = () => list.show(applications.map((each) => ({ ...each, volumes: volumesOf(each) })));
+  const volumesOf = followVolumes(page, page.namespace, show);
   const list = table({
     label: "Applications",
     columns: [
@@ -48,6 +52,7 @@ async function applicationList(page) {
       { title: "URL", cell: urlCell },
       { title: "Version", cell: (each) => (each.status?.version ? imageTag(each.status.version) : muted("none")) },
       { ...stateColumn(healthOf), title: "Health" },
+      { title: "Disk", cell: (each) => diskUse(each.volumes), sort: (each) => diskBytes(each.volumes ?? []) },
       { title: "Last backup", cell: lastBackupOf, sort: (each) => each.status?.lastBackup ?? "" },
     ],
   });
@@ -55,7 +60,8 @@ async function applicationList(page) {
   const deletions = h("a", { href: href("timeline", { only: "deletions" }) }, "recent deletions");
   const deleted = h("p", { class: "muted" }, "A deleted application stays among the ", deletions, " for seven days.");
   const draw = (items, error) => {
-    list.show(failingFirst(items, healthOf));
+    applications = failingFirst(items, healthOf);
+    show();
     fill(box, error ? unavailable(error) : [items.length ? list : firstSteps(page.namespace), deleted]);
   };
   await page.live(path(APPLICATION, page.namespace), draw, { optional: true });

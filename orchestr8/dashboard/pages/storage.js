@@ -1,5 +1,6 @@
 // The Storage page: claims, volumes and storage classes, with data locations, copies, users, backups and the trash.
 
+import { diskBytes, diskUse } from "../components/disk_use.js";
 import {
   ageColumn,
   editButton,
@@ -58,7 +59,7 @@ export default async function (page) {
     page.live(path("Pod", namespace), keep("pods"), { optional: true }),
     page.live(claimEventsPath, keep("events"), { optional: true }),
   ]);
-  const keepUsage = (all) => keep("usage")(new Map(all.map((each) => [each.volume, each.usedBytes])));
+  const keepUsage = (all) => keep("usage")(new Map(all.map((each) => [each.volume, each])));
   const backups = (await may({ verb: "get", path: VOLUMES })) && (await backupSections(page, keepUsage));
   return [
     problems,
@@ -91,7 +92,7 @@ function claimRows({ claims, pods, events, volumes, usage }) {
     users: pods && (uses.get(keyOf(claim)) ?? []).map((each) => each.pod),
     lastMessage: lastMessages.get(claim.metadata.uid),
     volume: volumeByName.get(claim.spec.volumeName),
-    usedBytes: usage.get(claim.spec.volumeName),
+    use: usage.get(claim.spec.volumeName),
   }));
 }
 
@@ -139,9 +140,9 @@ function claimLocation({ metadata, spec, volume, users }) {
   return user ? `in use on node ${user.spec.nodeName}` : first ? `created on node ${first}` : muted("unknown");
 }
 
-function sizeOf({ spec, status, usedBytes }) {
+function sizeOf({ spec, status, use }) {
   const size = status?.capacity?.storage ?? spec.resources?.requests?.storage ?? "";
-  return Number.isFinite(usedBytes) ? `${bytes(usedBytes)} of ${size}` : size;
+  return Number.isFinite(use?.usedBytes) ? `${bytes(use.usedBytes)} of ${size}` : size;
 }
 
 function claimState(claim) {
@@ -160,6 +161,7 @@ const claimTable = (namespace) =>
       ...nameColumns(namespace, plainName),
       { title: "State", cell: claimState },
       textColumn("Size", sizeOf),
+      { title: "On disk", cell: ({ use }) => use && diskUse([use]), sort: ({ use }) => diskBytes(use ? [use] : []) },
       { title: "Data", cell: claimLocation },
       { title: "Used by", cell: podLinks },
       textColumn("Class", (claim) => claim.spec.storageClassName || "none"),

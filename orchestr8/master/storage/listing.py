@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from shlex import quote
 
@@ -16,6 +16,7 @@ from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume, class_of
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.policy.host_directories import access_problem
 from orchestr8.master.storage.access.lock_steps import holder_of, pods_using
@@ -25,6 +26,7 @@ from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules import space as volume_space
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import Problem, as_message
+from orchestr8.rpc.methods.volumes import SpaceReport, VolumeSpaceUse
 from orchestr8.store.view import View
 
 
@@ -46,7 +48,9 @@ class ReplicationRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One volume in the list.
 
-    ``used_bytes`` is None if its node did not report it. ``pods`` holds the pods that currently use it.
+    ``used_bytes`` is the size of its files. ``allocated_bytes`` is what all of its copies take of the nodes' disks,
+    including ``snapshot_bytes``. Both are None if its node did not report them. ``trash_bytes`` is the earlier data of
+    its claim. ``pods`` holds the pods that currently use it, and ``database`` names the managed database that owns it.
     """
 
     volume: str
@@ -58,6 +62,10 @@ class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     policy: str = ""
     capacity_bytes: int = 0
     used_bytes: int | None = None
+    snapshot_bytes: int = 0
+    allocated_bytes: int | None = None
+    trash_bytes: int = 0
+    database: str = ""
     pods: tuple[str, ...] = ()
     note: str = ""
     backup: BackupHealth
@@ -68,7 +76,7 @@ class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One node's disk capacity for volumes, and how much of it is allocated.
 
     ``problem`` explains why the node did not respond. ``strays`` holds the sizes of directories whose volumes do not
-    belong on this node.
+    belong on this node. The last three sizes are measured, and are None if the node did not report them.
     """
 
     node: str
@@ -76,6 +84,9 @@ class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     promised_bytes: int
     problem: str = ""
     strays: dict[str, int] = {}
+    volume_bytes: int | None = None
+    trash_bytes: int | None = None
+    free_bytes: int | None = None
 
 
 class BoundClaim(msgspec.Struct, frozen=True):
@@ -86,22 +97,26 @@ class BoundClaim(msgspec.Struct, frozen=True):
     node: Node
 
 
-def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt.datetime) -> list[VolumeRow]:
-    """Return all volumes. ``used`` maps each node and export to its bytes per volume, or to an error message."""
-    nodes = view.list(Node)
+def volume_rows(view: View, used: Mapping[str, SpaceReport | str], now: dt.datetime) -> list[VolumeRow]:
+    """Return all volumes. ``used`` maps each node and export to its report, or to an error message."""
+    nodes, reports = view.list(Node), {place: each for place, each in used.items() if isinstance(each, SpaceReport)}
+    allocated, trashed = Counter[str](), _trash_bytes_by_volume(view, reports.values())
+    for report in reports.values():
+        allocated.update({name: each.allocated_bytes or 0 for name, each in report.volumes.items()})
     rows = []
     for volume in view.list(PersistentVolume):
         node = rules.node_holding(volume, nodes) if storage.is_locally_provisioned(volume) else None
         export = volume_export(volume)
         place = export.address if export is not None else node.metadata.name if node is not None else ""
-        reported = used.get(place, {})
+        name = volume.metadata.name
+        use = reports[place].volumes.get(name, VolumeSpaceUse(0, 0, 0)) if place in reports else None
         reference = volume.spec.claim_ref
         claim, namespace = (reference.name or "", reference.namespace or "") if reference is not None else ("", "")
         bound = view.get(PersistentVolumeClaim, namespace, claim) if volume.status.phase == "Bound" else None
         is_deleted = any(each is not None and each.metadata.deletion_timestamp for each in (volume, bound))
         rows.append(
             VolumeRow(
-                volume=volume.metadata.name,
+                volume=name,
                 namespace=namespace,
                 claim=claim,
                 phase="Terminating" if is_deleted else volume.status.phase or "",
@@ -109,7 +124,11 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
                 storage_class=class_of(volume) or "",
                 policy=volume.spec.persistent_volume_reclaim_policy or "",
                 capacity_bytes=rules.capacity_bytes(volume),
-                used_bytes=reported.get(volume.metadata.name, 0) if place and not isinstance(reported, str) else None,
+                used_bytes=use.file_bytes if use else None,
+                snapshot_bytes=use.snapshot_bytes if use else 0,
+                allocated_bytes=allocated[name] if use and use.allocated_bytes is not None else None,
+                trash_bytes=trashed[name],
+                database=bound.metadata.labels.get(DATABASE_LABEL, "") if bound else "",
                 pods=tuple(pod.metadata.name for pod in pods_using(view, (volume,))),
                 note=holder_of(volume),
                 backup=backup_health(view, volume, now),
@@ -117,6 +136,20 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
             )
         )
     return rows
+
+
+def _trash_bytes_by_volume(view: View, reports: Iterable[SpaceReport]) -> Counter[str]:
+    """A re-created claim inherits the entries of its name, but not those of an earlier namespace."""
+    successors = {
+        (uid, each.spec.claim_ref.name): each.metadata.name
+        for each in view.list(PersistentVolume)
+        if each.spec.claim_ref and each.status.phase == "Bound"
+        if (uid := each.metadata.annotations.get(storage.NAMESPACE_UID))
+    }
+    totals = Counter[str]()
+    for entry in (each for report in reports for each in report.trash):
+        totals[successors.get((entry.namespace_uid, entry.claim), entry.volume)] += entry.allocated_bytes
+    return totals
 
 
 def without_errors(row: VolumeRow) -> VolumeRow:
@@ -153,11 +186,14 @@ def with_failover_warnings(rows: Iterable[VolumeRow], problems: Iterable[Problem
     return list(map(with_warnings, rows))
 
 
-def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[NodeDiskRow]:
+def node_disk_rows(view: View, used: Mapping[str, SpaceReport | str]) -> list[NodeDiskRow]:
     volumes = view.list(PersistentVolume)
     rows = []
     for node in view.list(Node):
-        reported = used.get(node.metadata.name, {})
+        reported = used.get(node.metadata.name, "")
+        report = SpaceReport() if isinstance(reported, str) else reported
+        sizes = [each.allocated_bytes for each in report.volumes.values()]
+        is_measured = report.free_bytes is not None or any(sizes)
         on_node = [volume for volume in volumes if volume_space.is_stored_on(volume, node)]
         names = {volume.metadata.name for volume in on_node}
         rows.append(
@@ -166,9 +202,10 @@ def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> l
                 disk_bytes=rules.disk_bytes(node),
                 promised_bytes=volume_space.reserved_bytes(on_node, node),
                 problem=reported if isinstance(reported, str) else "",
-                strays={}
-                if isinstance(reported, str)
-                else {name: reported[name] for name in sorted(reported.keys() - names)},
+                strays={name: report.volumes[name].file_bytes for name in sorted(report.volumes.keys() - names)},
+                volume_bytes=sum(filter(None, sizes)) if is_measured else None,
+                trash_bytes=sum(each.allocated_bytes for each in report.trash) if is_measured else None,
+                free_bytes=report.free_bytes,
             )
         )
     return rows

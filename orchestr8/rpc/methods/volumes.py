@@ -53,6 +53,34 @@ class UsageRequest(msgspec.Struct, frozen=True):
     after: str = ""  # the node reports the next USAGE_PAGE_NAMES volumes by name
 
 
+class VolumeSpaceUse(msgspec.Struct, frozen=True, rename="camel"):
+    """``snapshot_bytes`` is what the file system holds besides its files, and ``allocated_bytes`` the disk space."""
+
+    file_bytes: int
+    snapshot_bytes: int = 0
+    allocated_bytes: int | None = None
+
+
+class TrashSpace(msgspec.Struct, frozen=True, rename="camel"):
+    volume: str
+    namespace_uid: str
+    claim: str
+    allocated_bytes: int
+
+
+class SpaceReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The use of a node's disk or an export. It is sent in pages, and the sizes of files may be some minutes old."""
+
+    volumes: dict[str, VolumeSpaceUse] = {}
+    trash: list[TrashSpace] = []
+    free_bytes: int | None = None
+    more: bool = False
+
+
+class SpaceQuery(msgspec.Struct, frozen=True):
+    export: NfsExport | None = None
+
+
 class UploadEnd(msgspec.Struct, frozen=True):
     end: bool = True
 
@@ -141,6 +169,7 @@ class ChangeSummary(msgspec.Struct, kw_only=True, rename="camel"):
 
 
 VOLUME_USAGE = RpcStream[UsageRequest, None, dict[str, int]]("volume.usage", MASTERS)
+VOLUME_SPACE = RpcStream[SpaceQuery, None, SpaceReport]("volume.space", MASTERS)
 VOLUME_CREATE = RpcStream[ReplaceRequest, None, Empty]("volume.create", MASTERS)  # only on an NFS export
 VOLUME_CHECK_EXPORT = RpcStream[NfsExport, None, ExportAccess]("volume.check_export", MASTERS)
 VOLUME_READ = RpcStream[ReadRequest, None, bytes | ArchiveNotes]("volume.read", MASTERS)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 import yaml
 from playwright.sync_api import expect
@@ -13,6 +15,7 @@ from tests.cluster.manifests import FOR_EVER
 from tests.cluster.space import space
 
 RELEASE_MS = 180_000
+DISK = r"[\d.]+ [KM]iB.*snapshots [\d.]+ [KM]iB"
 SERVICE = f"""
   %s:
     image: {BUSYBOX}
@@ -49,9 +52,11 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         deploy = ("deploy", "--name=notes", "--port=8080", "--volume=/data", "--storage-class=disk", "-e", "MODE=red")
         for image in (WEB, WEB2, BUSYBOX):  # the last one exits at once
             cli(*deploy, "--image", image, check=image != BUSYBOX)
-        expect(row(tab, "Applications", "notes")).to_contain_text("web:2Healthynot backed up")
+        expect(row(tab, "Applications", "notes")).to_contain_text(re.compile(f"web:2Healthy{DISK}not backed up"))
+        assert re.fullmatch(r"\d+[KM]i", cli("top", "apps").split()[-1])
         row(tab, "Applications", "notes").get_by_role("link", name="notes").click()
         expect(fact(tab, "Latest release")).to_contain_text("Failed")
+        expect(fact(tab, "Disk")).to_contain_text(re.compile(DISK))
         expect(fact(tab, "Not backed up")).to_contain_text("claim notes-data (the cluster has no backup target)")
         tab.check_accessibility()
 

@@ -31,8 +31,8 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
         await cluster.run("create deployment stranger --image registry.test/web:1")
         await trio.sleep(30)
         assert [line.split() for line in (await cluster.run("top apps -A --sort-by memory")).splitlines()[1:]] == [
-            ["default", "app/shop", "3", "30m", "15Mi", "-", "-"],
-            ["default", "app/blog", "1", "10m", "5120Ki", "-", "1Gi"],
+            ["default", "app/shop", "3", "30m", "15Mi", "-", "-", "-"],
+            ["default", "app/blog", "1", "10m", "5120Ki", "-", "1Gi", "-"],
         ]
         assert (await cluster.run("top apps --no-headers")).split()[0] == "app/blog"
         assert "no applications" in await cluster.fail("top apps -n kube-public", 3)

@@ -95,6 +95,8 @@ async def test_developer_deploys_rehearses_and_rewinds_but_cannot_purge(tmp_path
 
         volumes = await cluster.fail("volume list --as jo", 0)
         assert "shop-data" in volumes and "bank" not in volumes and "PROMISED" not in volumes.upper()
+        usage = dict(line.split()[::6] for line in (await cluster.run("top apps --no-headers --as jo")).splitlines())
+        assert usage.keys() == {"app/shop", "database/db"} and "?" not in usage.values()
         await cluster.run("database list-backups db --as jo")
         await cluster.run("volume list-backups shop-data --as jo")
         await cluster.run("rollback app/shop --with-data --yes --as jo")

@@ -160,6 +160,8 @@ class ProtectableClaim:
         self.calls.append((name, method))
         usage = {VOLUME: 4} if name in self.nodes_with_data else {}
         response = {"volume.read": b"data", "volume.write": {"bytes": 4}, "volume.usage": usage}.get(method, {})
+        if method == "volume.space":
+            response = {"volumes": {volume: {"fileBytes": size} for volume, size in usage.items()}}
         yield _Stream(self.failures.get(method, response))
 
     def _tick(self) -> None:

@@ -27,7 +27,8 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.
 
     If your roles are limited to namespaces, only the volumes of those namespaces are listed.
-    USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
+    USED is the size of the files. ON DISK is what a volume takes of the nodes' disks, with its SNAPSHOTS and with the
+    earlier data in the TRASH. They are "?" if the node is unreachable or the storage is not local.
     STATE and COPIES appear if a volume is replicated, and "*" marks the copy that is mounted.
     With --deleted, ALLOCATED is the disk space that an entry occupies, including the free space inside its volume.
     """
@@ -46,6 +47,8 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
         [
             node["node"],
             format_size(node["diskBytes"]),
+            _size_cell(node.get("volumeBytes")),
+            _size_cell(node.get("trashBytes")),
             format_size(node["promisedBytes"]),
             format_size(_free_bytes(node)),
         ]
@@ -53,7 +56,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     ]
     if nodes:
         echo()
-        printing.TextTable(["Node", "Disk", "Promised", "Free"]).show(nodes)
+        printing.TextTable(["Node", "Disk", "Volumes", "Trash", "Promised", "Free"]).show(nodes)
     printing.print_warnings(_replication_warnings(response["volumes"]))
     printing.print_warnings(
         f"node {node['node']}: {node['problem']}" for node in response["nodes"] if node.get("problem")
@@ -73,7 +76,8 @@ def _orphan_warnings(nodes: list[dict[str, Any]]) -> Iterator[str]:
 def _show_volumes(entries: list[dict[str, Any]]) -> None:
     has_replicated = any(entry.get("replication") for entry in entries)
     replication = ["State", "Copies"] if has_replicated else []
-    titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", *replication, "Class", "Policy", "Backup"]
+    sizes = ["Size", "Used", "Snapshots", "Trash", "On Disk"]
+    titles = ["Namespace", "Claim", "Node", *sizes, "Status", *replication, "Class", "Policy", "Backup"]
     printing.TextTable([*titles, "Pods", "Volume"]).show(sorted([*_row(entry, has_replicated)] for entry in entries))
 
 
@@ -84,6 +88,10 @@ def _row(entry: dict[str, Any], has_replicated: bool) -> Iterator[str]:
     yield entry["node"] or "-"
     yield format_size(entry["capacityBytes"])
     yield "?" if used is None else format_size(used) + ("!" if used > entry["capacityBytes"] else "")
+    if (allocated := entry.get("allocatedBytes")) is None:
+        yield from "???"
+    else:
+        yield from map(_size_cell, (entry["snapshotBytes"], entry["trashBytes"], allocated + entry["trashBytes"]))
     yield entry["phase"] + (f" ({entry['note']})" if entry.get("note") else "")
     if has_replicated:
         yield from _replication_cells(entry.get("replication"))
@@ -121,5 +129,12 @@ def _backup_cell(health: dict[str, Any]) -> str:
     return age if health["state"] in ("Ok", "NoTarget") else f"{age} ({health['state']})"
 
 
+def _size_cell(size_bytes: int | None) -> str:
+    return "?" if size_bytes is None else format_size(size_bytes) if size_bytes else "-"
+
+
 def _free_bytes(node: dict[str, Any]) -> int:
+    """A node that is unreachable, has a volume group or runs an earlier version does not measure its free space."""
+    if node.get("freeBytes") is not None:
+        return int(node["freeBytes"])
     return max(int(node["diskBytes"]) - int(node["promisedBytes"]), 0)

@@ -22,7 +22,7 @@ from orchestr8.errors import NotFound, Orchestr8Error
 
 _SUBJECTS = ("nodes", "node", "no", "pods", "pod", "po", "sites", "site")
 _APPLICATION = ("app", "apps", "application", "applications")
-_SORTS = ("cpu", "memory", "name")
+_SORTS = ("cpu", "disk", "memory", "name")
 METRICS = "/apis/metrics.k8s.io/v1beta1"
 _UNITS = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
 
@@ -61,7 +61,7 @@ Examples:
     type=click.Choice(_SORTS),
     default="name",
     show_default=True,
-    help="Sort by this column; CPU and memory sort in descending order.",
+    help="Sort by this column; amounts sort in descending order, and only apps have disk.",
 )
 @click.option("--history", is_flag=True, help="Graph the last 24 hours, oldest first; a dot means no data.")
 @click.option("--since", metavar="TIME", help="Graph this period instead, such as 30m or 6h.")
@@ -79,12 +79,17 @@ def top(
     since: str | None,
     no_headers: bool,
 ) -> None:
-    """Show the CPU and memory usage of nodes, applications or pods, or the traffic of sites."""
+    """Show the CPU and memory usage of nodes, applications or pods, or the traffic of sites.
+
+    The DISK of an application is what its volumes and databases take of the nodes' disks, with snapshots and trash.
+    """
     if what in _APPLICATION and not name:
         if selector or containers or history or since:
             raise click.UsageError("--selector, --containers, --history and --since need pods or app/NAME")
         _print_applications(cluster, sort_by, everywhere=all_namespaces, header=not no_headers)
         return
+    if sort_by == "disk":
+        raise click.UsageError("--sort-by disk applies only to `top apps`")
     if what.startswith("app"):
         apps = cluster.items([what, name] if name else [what])
         if len(apps) != 1 or not apps[0].name or selector or all_namespaces:
@@ -124,6 +129,7 @@ def _application_selector(cluster: Cluster, item: ResourceRef) -> str:
 
 def _print_applications(cluster: Cluster, sort_by: str, *, everywhere: bool, header: bool) -> None:
     # imported late: they load the API's models
+    from orchestr8.cli.objects.inspect.application_disk import disk_by_consumer
     from orchestr8.cli.objects.inspect.application_pods import consumer_by_pod
     from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication
 
@@ -139,13 +145,15 @@ def _print_applications(cluster: Cluster, sort_by: str, *, everywhere: bool, hea
             usages.setdefault((meta["namespace"], consumer), []).append(usage)
     if not usages:
         raise NotFound(f"no applications found in {namespace or 'any namespace'}")
-    rows = []
-    for key, pods in usages.items():
+    rows, disk = [], disk_by_consumer(cluster, apps)
+    for key, pods in sorted(usages.items(), key=lambda pair: (-(disk.get(pair[0]) or 0), pair[0])):
         total, limit = _total(pods), (each or "-" for each in limits.get(key, ("", "")))
         amounts = [str(len(pods)), format_cpu(total.cpu_millis), format_memory(total.memory_bytes)]
-        rows.append((total, [*(key if everywhere else key[1:]), *amounts, *limit]))
+        on_disk = "?" if (size := disk.get(key, 0)) is None else format_memory(size) if size else "-"
+        rows.append((total, [*(key if everywhere else key[1:]), *amounts, *limit, on_disk]))
     columns = [*(["Namespace"] if everywhere else []), "Name", "Pods", "CPU", "Memory", "CPU Limit", "Memory Limit"]
-    printing.TextTable(columns, header=header).show(_sorted(rows, sort_by))
+    ordered = [cells for _, cells in rows] if sort_by == "disk" else _sorted(rows, sort_by)
+    printing.TextTable([*columns, "Disk"], header=header).show(ordered)
 
 
 def _pod_metrics(cluster: Cluster, query: dict[str, Any], *, everywhere: bool) -> list[dict[str, Any]]:

@@ -3,6 +3,7 @@
 import {
   action,
   api,
+  bytes,
   command,
   dialog,
   empty,
@@ -21,6 +22,7 @@ import {
   tabs,
 } from "../../lib/ui.js";
 import { databaseList } from "../database_list.js";
+import { diskBytes, diskUse, followVolumes } from "../disk_use.js";
 import { select } from "../inputs.js";
 import { logView } from "../log_view.js";
 import {
@@ -121,7 +123,8 @@ function isPart({ metadata, status: { workloads = [], databases = [], claims = [
   return [...workloads, ...(names[kind] ?? []).map((each) => `${kind}/${each}`)].includes(`${kind}/${name}`);
 }
 
-function overviewTab(app) {
+function overviewTab(app, page) {
+  const volumesOf = followVolumes(page, app.metadata.namespace, () => app.draw());
   const buttons = (workload) =>
     h(
       "div",
@@ -144,13 +147,15 @@ function overviewTab(app) {
   });
   app.watch(() => list.show(app.workloads));
   const summary = app.view(
-    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf)],
-    async () => summaryOf(app, await readRevisions(app)),
+    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf), volumesOf(app)?.map(diskUseKey)],
+    async () => summaryOf(app, await readRevisions(app), volumesOf(app)),
   );
   return [section("Status", summary), section("Workloads", list)];
 }
 
-function summaryOf(app, revisions) {
+const diskUseKey = (volume) => bytes(diskBytes([volume]));
+
+function summaryOf(app, revisions, volumes) {
   const { message, remedy, urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const { tone, word } = healthOf(app);
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
@@ -163,6 +168,7 @@ function summaryOf(app, revisions) {
     ["Release command", app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
     ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
     ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
+    ["Disk", volumes?.length > 0 && diskUse(volumes)],
     ["Last backup", lastBackupOf(app)],
     notBackedUp(app),
   ]);

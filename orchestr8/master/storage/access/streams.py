@@ -9,9 +9,18 @@ import trio
 
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.backup.restic.messages import ResticProgress, ResticResponse
-from orchestr8.errors import Unavailable
+from orchestr8.errors import NotFound, Unavailable
 from orchestr8.rpc.methods import Params, Received, Response, RpcStream, Sent, StreamOpener, TypedStream
-from orchestr8.rpc.methods.volumes import USAGE_PAGE_NAMES, VOLUME_USAGE, UsageRequest
+from orchestr8.rpc.methods.volumes import (
+    USAGE_PAGE_NAMES,
+    VOLUME_SPACE,
+    VOLUME_USAGE,
+    SpaceQuery,
+    SpaceReport,
+    TrashSpace,
+    UsageRequest,
+    VolumeSpaceUse,
+)
 
 _Message = TypeVar("_Message", bound=ResticProgress)
 ReportProgress = Callable[[int, int], Awaitable[None]]  # bytes done, and the total or 0 if it is unknown
@@ -56,6 +65,23 @@ async def read_usage(sessions: StreamOpener, node: str, export: NfsExport | None
         if len(page) < USAGE_PAGE_NAMES:
             return used
     raise Unavailable(f"node {node} reports more than {len(used)} volumes")
+
+
+async def read_space(sessions: StreamOpener, node: str, export: NfsExport | None = None) -> SpaceReport:
+    """Return the use of the node's disk or the export. A worker of 0.3.0 reports only the sizes of the files."""
+    volumes, trash = dict[str, VolumeSpaceUse](), list[TrashSpace]()
+    try:
+        async with VOLUME_SPACE.open_on(sessions, node, SpaceQuery(export)) as stream:
+            for _ in range(_USAGE_PAGES_MAX):
+                page = await receive_response(stream, node)
+                volumes.update(page.volumes)
+                trash += page.trash
+                if not page.more:
+                    return SpaceReport(volumes=volumes, trash=trash, free_bytes=page.free_bytes)
+    except NotFound:
+        used = await read_usage(sessions, node, export)
+        return SpaceReport(volumes={name: VolumeSpaceUse(file_bytes) for name, file_bytes in used.items()})
+    raise Unavailable(f"node {node} reports more than {len(volumes)} volumes and {len(trash)} trash entries")
 
 
 async def has_volume_data(sessions: StreamOpener, node: str, volume_name: str) -> bool:

@@ -9,7 +9,7 @@ A stored operation commits just before the switch, and records its result in tha
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, reduce
 from http import HTTPStatus
@@ -38,7 +38,13 @@ from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exports
-from orchestr8.master.storage.access.streams import call_node, read_usage, receive_after_progress, receive_response
+from orchestr8.master.storage.access.streams import (
+    call_node,
+    read_space,
+    read_usage,
+    receive_after_progress,
+    receive_response,
+)
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.recovery.choice import EarlierClaimData
 from orchestr8.master.storage.transfer import placement
@@ -115,14 +121,14 @@ class VolumeDataManager:
 
     async def list_volumes(self) -> dict[str, Any]:
         """Return ``{volumes, nodes}``. A node that does not respond in time is listed with an error."""
-        used: dict[str, Mapping[str, int] | str] = {}
+        used: dict[str, volume_rpc.SpaceReport | str] = {}
 
         async def fetch_usage(node: str, export: NfsExport | None) -> None:
             place = export.address if export else node
             used[place] = f"no response within {_USAGE_SECONDS:.0f} s"
             with trio.move_on_after(_USAGE_SECONDS):
                 try:
-                    used[place] = await read_usage(self._sessions, node, export)
+                    used[place] = await read_space(self._sessions, node, export)
                 except Orchestr8Error as error:
                     used[place] = error.message
 

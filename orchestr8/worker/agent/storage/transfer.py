@@ -9,6 +9,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import trio
+from msgspec.structs import replace
 
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
@@ -21,6 +22,7 @@ from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.rpc.service import RpcBinding, RpcService
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
+from orchestr8.worker.agent.storage.usage_meter import UsageMeter
 
 _CATCH_UP_SECONDS, _POLL_SECONDS = 10.0, 0.1
 
@@ -112,7 +114,9 @@ class VolumeTransferService:
     def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer) -> None:
         self._volumes = volumes
         self._replacer = replacer
+        self._meter = UsageMeter(volumes)
         self.service = RpcService(
+            volume_rpc.VOLUME_SPACE.streamed_by(self._report_space),
             bind_volume_request(volume_rpc.VOLUME_USAGE, self._usage),
             bind_volume_request(volume_rpc.VOLUME_CREATE, self._create),
             bind_volume_request(volume_rpc.VOLUME_CHECK_EXPORT, self._check_export),
@@ -121,6 +125,17 @@ class VolumeTransferService:
             bind_volume_request(volume_rpc.VOLUME_UNDELETE, self._undelete),
             bind_volume_request(volume_rpc.VOLUME_REMOVE, self._remove),
         )
+
+    async def _report_space(self, request: volume_rpc.SpaceQuery, stream: ReplyStream[volume_rpc.SpaceReport]) -> None:
+        with reporting_failures():
+            report = await self._meter.measure(request.export)
+        volumes, size = list(report.volumes.items()), volume_rpc.USAGE_PAGE_NAMES
+        count = max(len(volumes), len(report.trash), 1)
+        for start in range(0, count, size):
+            page = slice(start, start + size)
+            await stream.send(
+                replace(report, volumes=dict(volumes[page]), trash=report.trash[page], more=page.stop < count)
+            )
 
     async def _usage(self, request: volume_rpc.UsageRequest) -> dict[str, int]:
         async with self._volumes.opened(request.export) as volumes:

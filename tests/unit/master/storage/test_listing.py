@@ -13,6 +13,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.volume import NAMESPACE_UID
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
@@ -20,6 +21,7 @@ from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.provisioning import volume_binding
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.placement import Destination
+from orchestr8.rpc.methods.volumes import SpaceReport, TrashSpace, VolumeSpaceUse
 from orchestr8.store.command import Key, Txn
 from tests.support.controllers.cluster import World
 from tests.support.volumes.objects import claim, local_class, node, pod, volume
@@ -138,7 +140,10 @@ def test_only_claims_with_local_volumes_can_be_used() -> None:
 def test_list_shows_nodes_usage_and_stray_directories() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), volume("theirs"))
     name = bound_claim(made).volume.metadata.name
-    used: dict[str, Any] = {"w1": {name: 4096, "old": 7}, "w2": "no answer"}
+    used: dict[str, Any] = {
+        "w1": SpaceReport(volumes={name: VolumeSpaceUse(4096), "old": VolumeSpaceUse(7)}),
+        "w2": "no answer",
+    }
     listed = {entry.volume: entry for entry in listing.volume_rows(made.view, used, NOON)}
     assert (listed[name].node, listed[name].used_bytes, listed[name].pods) == ("w1", 4096, ("user",))
     assert listed[name].capacity_bytes == 4 << 30
@@ -146,3 +151,25 @@ def test_list_shows_nodes_usage_and_stray_directories() -> None:
     rooms = {room.node: room for room in listing.node_disk_rows(made.view, used)}
     assert rooms["w1"].promised_bytes == 4 << 30 and rooms["w1"].strays == {"old": 7}
     assert rooms["w2"].problem == "no answer"
+    assert (listed[name].allocated_bytes, rooms["w1"].volume_bytes, rooms["w1"].free_bytes) == (None, None, None)
+
+
+def test_volume_costs_all_its_copies_and_the_trash_of_its_claim_in_this_namespace() -> None:
+    made = world()
+    own = bound_claim(made).volume
+    name = own.metadata.name
+    made.put(with_metadata(own, annotations=own.metadata.annotations | {NAMESPACE_UID: "present"}))
+    trash = [
+        TrashSpace(name, "", "", 1),
+        TrashSpace("deleted", "present", "data", 2),
+        TrashSpace("of-earlier-namespace", "earlier", "data", 4),
+        TrashSpace("neighbour", "present", "other", 8),
+    ]
+    used = {
+        "w1": SpaceReport(volumes={name: VolumeSpaceUse(50, 20, 100)}, trash=trash, free_bytes=900),
+        "w2": SpaceReport(volumes={name: VolumeSpaceUse(0, 0, 100)}, trash=[TrashSpace(name, "present", "data", 16)]),
+    }
+    (row,) = listing.volume_rows(made.view, used, NOON)
+    assert (row.used_bytes, row.snapshot_bytes, row.allocated_bytes, row.trash_bytes) == (50, 20, 200, 19)
+    first = listing.node_disk_rows(made.view, used)[0]
+    assert (first.volume_bytes, first.trash_bytes, first.free_bytes) == (100, 15, 900)

@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.backup.restic.messages import BACKUP_LIST, ListRequest, Repository
 from orchestr8.errors import Unavailable
-from orchestr8.master.storage.access.streams import call_restic, has_volume_data
+from orchestr8.master.storage.access.streams import call_restic, has_volume_data, read_space
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.storage.transfer import VolumeTransferService
 from tests.support.volumes.streams import LocalSessions
@@ -15,10 +15,20 @@ NAMES = [f"pvc-{number:04}" for number in range(1_001)]
 
 
 @pytest.fixture
-def send_page(tmp_path):
+def streams(tmp_path):
     for name in NAMES:
         (tmp_path / "volumes" / name).mkdir(parents=True)
-    return VolumeTransferService(LinuxVolumes(tmp_path, tmp_path), replacer=None).service.streams["volume.usage"]
+    return VolumeTransferService(LinuxVolumes(tmp_path, tmp_path), replacer=None).service.streams
+
+
+@pytest.fixture
+def send_page(streams):
+    return streams["volume.usage"]
+
+
+async def test_space_is_read_from_all_pages(streams):
+    report = await read_space(LocalSessions(w1=streams), "w1")
+    assert list(report.volumes) == NAMES and report.free_bytes > 0
 
 
 async def test_volume_beyond_the_first_page_is_found(send_page):

@@ -20,7 +20,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
-from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
@@ -79,6 +79,8 @@ class Stream:
                 return {}
             case "volume.usage":
                 return {name: len(data) for name, data in self._there.items()}
+            case "volume.space":
+                raise NotFound("volume.space is not supported here")  # as a worker of 0.3.0 responds
         raise trio.EndOfChannel
 
 
@@ -295,6 +297,6 @@ async def test_list_reports_usage_and_unavailable_nodes(autojump_clock: trio.abc
     ground.nodes.broken[("w2", "volume.usage")] = Unavailable("node w2 is not connected")
     listed = await ground.work.list_volumes()
     (entry,) = listed["volumes"]
-    assert entry.used_bytes == 9
+    assert (entry.used_bytes, entry.allocated_bytes) == (9, None)
     assert {room.node: room.problem for room in listed["nodes"]} == {"w1": "", "w2": "node w2 is not connected"}
     assert {each.metadata.name for each in ground.store.view().list(Node)} == {"w1", "w2"}
