@@ -5,21 +5,23 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
 store, bounds, idle, pods, restart, leader, worker, api, release, recovery, rehearsal. The part `year` runs only
-when it is named, and takes over an hour.
+when it is named, and takes over an hour. So do the parts of volumes/space.py, which `volumes` selects together.
 """
 
 from __future__ import annotations
 
 import argparse
+import functools
 import sys
 import tempfile
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, rehearsal, writes
 from tests.bench.client import Way
 from tests.bench.run import Run, parts_of
+from tests.bench.volumes import space
 from tests.bench.year import weeks
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
@@ -117,9 +119,10 @@ def main() -> int:
     parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-results.json")
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
-    parser.add_argument("--database-mib", type=int, help="size of the database in the parts `recovery` and `rehearsal`")
+    parser.add_argument("--database-mib", type=int, help="size of the database that is recovered, rehearsed or copied")
     options = parser.parse_args()
-    run = Suite(parts_of(options.only, (*_PARTS, "year")), _QUICK if options.quick else Length())
+    only = parts_of(options.only, (*_PARTS, "year", "volumes", *space.PARTS))
+    run = Suite([*only, *(space.PARTS if "volumes" in only else ())], _QUICK if options.quick else Length())
     without_a_cluster(run)
     if run.wants(*_WITH_WORKERS, *_WITH_MASTERS_ONLY):
         with etcd.running() as peer:
@@ -131,6 +134,10 @@ def main() -> int:
     database_mib = options.database_mib or run.length.database_mib
     run.part("recovery", lambda: recovery.measure(database_mib, run.length.recoveries))
     run.part("rehearsal", lambda: rehearsal.measure(database_mib, run.length.rehearsals))
+    sizes = space.QUICK if options.quick else space.Sizes()
+    sizes = replace(sizes, copied_mib=options.database_mib or sizes.copied_mib)
+    for name, measure in space.PARTS.items():
+        run.part(name, functools.partial(measure, sizes))
     run.part("year", lambda: weeks.measure(weeks.SHORT if options.quick else weeks.FULL))
     return run.finish(options.output)
 

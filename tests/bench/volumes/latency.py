@@ -18,6 +18,7 @@ from pathlib import Path
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
 
+THIN, ALLOCATED = "disk, btrfs", "disk, btrfs, fully allocated"
 _PAGE_BYTES, _PAGES = 8192, 2048
 
 
@@ -54,11 +55,14 @@ def measure(parent: Path, commits: int) -> dict[tuple[str, str], list[float]]:
         root = Path(temporary)
         stack.callback(unmount_below, root)
         directories = {"local": root}
-        for fs_type in (EXT4, BTRFS):
-            generation = root / f"disk-{fs_type}"
+        for name, fs_type in {"disk, ext4": EXT4, THIN: BTRFS, ALLOCATED: BTRFS}.items():
+            generation = root / f"disk-{len(directories)}"
             generation.mkdir()
             layout = VolumeLayout(fs_type=fs_type, size_bytes=1 << 30)
-            directories[f"disk, {fs_type}"] = VolumeDisk.create(generation, layout).files
+            disk = VolumeDisk.create(generation, layout)
+            if name == ALLOCATED:
+                disk.backing.reserve(layout.reserved_bytes)
+            directories[name] = disk.files
         for workload, prepare in (("8 KiB and fdatasync", _page_commits), ("SQLite commit", _sqlite_commits)):
             writers = {name: stack.enter_context(prepare(directory)) for name, directory in directories.items()}
             for number in range(commits):
