@@ -65,6 +65,24 @@ def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(
     vm.run("orchestr8 backup target remove")
 
 
+def test_copies_share_their_seeds_and_mount_again_after_a_reboot(cluster: Cluster) -> None:
+    """The worker's unit must allow every step, or the node would silently copy every file."""
+    vm, source = cluster.vm, {"kind": "PersistentVolumeClaim", "name": "original"}
+    cluster.apply(disk_claim("original", size="256Mi"))
+    run_on(cluster, "original", "dd if=/dev/zero of=/data/table bs=1M count=80 2>/dev/null")
+    for name in ("first-copy", "second-copy"):
+        run_on(cluster, "original", f"echo {name} >/data/row")
+        cluster.apply(disk_claim(name, size="256Mi", dataSource=source))
+        assert run_on(cluster, name, "cat /data/row") == name
+    assert vm.run(f"stat -c %h {VOLUMES}/*/disk-*/seeds/1.img").split() == ["3", "3"]
+
+    vm.reboot()
+    cluster.wait_until_started()
+    for name in ("first-copy", "second-copy"):
+        assert run_on(cluster, name, "cat /data/row; wc -c </data/table").split() == [name, str(80 << 20)]
+    cluster.kubectl("delete", "pvc", "original", "first-copy", "second-copy")
+
+
 def test_a_bind_mount_is_paused_for_its_backup_and_restored_in_place(cluster: Cluster) -> None:
     """The worker's unit must allow the freezer of cgroup v2, and the mount through which a restore writes."""
     vm, data = cluster.vm, "/srv/counter/data"

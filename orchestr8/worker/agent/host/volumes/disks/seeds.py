@@ -128,8 +128,10 @@ def _remove_unmixed_chunks(top: Path) -> None:
 
 @contextlib.contextmanager
 def _unmounted(disk: VolumeDisk, device: str) -> Iterator[int]:
-    """Unmount, and open the device exclusively. That fails while any process or mount namespace still uses it."""
+    """Unmount, and open the device exclusively. That fails while any process still uses it."""
     unmount_below(disk.mount_point)
+    disk.mount_point.rmdir()  # also unmounts it in the private mount namespaces that have begun meanwhile
+    disk.mount_point.mkdir()
     deadline = time.monotonic() + _RELEASE_SECONDS
     while True:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import random
@@ -9,6 +10,7 @@ import stat
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -205,6 +207,44 @@ async def test_snapshots_the_trash_and_further_copies_work_for_a_copy(volumes: L
     await volumes.undelete("a", entry.id, entry.origin)
     files = await create(volumes, "a")
     assert describe(files) == expected and not bases(files)
+
+
+async def test_copy_mounts_again_while_a_container_still_has_it(volumes: LinuxVolumes) -> None:
+    await create_source(volumes)
+    files = await clone(volumes, "a")
+    with (files / "log").open("wb", buffering=0) as log:
+        unmount_below(disk_of(files).mount_point)
+        await create(volumes, "a")
+        log.write(b"one file system")
+        assert (files / "log").read_bytes() == b"one file system"
+
+
+async def test_mount_namespace_that_begins_during_a_copy_does_not_prevent_its_seed(
+    volumes: LinuxVolumes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def begin_chain(*arguments: Any) -> None:
+        command = ["unshare", "--mount", "sh", "-c", "echo; read line"]
+        process = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        assert process.stdout.readline()
+        original(*arguments)
+
+    original = seeds.begin_chain
+    monkeypatch.setattr(seeds, "begin_chain", begin_chain)
+    await create_source(volumes)
+    with contextlib.ExitStack() as stack:
+        assert disk_of(await clone(volumes, "a")).seeds
+
+
+async def test_cancelled_copy_leaves_nothing_and_keeps_the_seeds(
+    host: Path, volumes: LinuxVolumes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source = await create_source(volumes)
+    first, before = await clone(volumes, "a"), (images(host).keys(), bases(source))
+    with monkeypatch.context() as patched, trio.CancelScope() as scope:
+        patched.setattr(seeds, "end_layer", lambda *arguments: trio.from_thread.run_sync(scope.cancel))
+        await clone(volumes, "b")
+    assert (images(host).keys(), bases(source)) == before and await volumes.directories() == {"pv", "a"}
+    assert first_seed(await clone(volumes, "b")) == first_seed(first)
 
 
 async def test_chain_stays_short_and_drops_dead_data(
