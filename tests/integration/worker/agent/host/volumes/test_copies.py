@@ -24,10 +24,13 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, kept_seeds, layers, seeds, space_guard, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from tests.integration.worker.agent.host.volumes.test_thin import (
+from tests.support.disks import guarding, host_disk, start
+from tests.support.volumes.thin import (
     FIXED,
+    GIB,
     GROWING,
     LAYOUT,
+    MIB,
     create,
     disk_of,
     free,
@@ -35,9 +38,6 @@ from tests.integration.worker.agent.host.volumes.test_thin import (
     until,
     write,
 )
-from tests.support.disks import guarding, host_disk, start
-
-MIB, GIB = 1 << 20, 1 << 30
 
 
 @pytest.fixture
