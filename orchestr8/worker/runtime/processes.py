@@ -23,9 +23,11 @@ import trio
 
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.worker.runtime.exit_command import cancel_cleanup, has_own_pid_namespace
+from orchestr8.worker.runtime.oom_group import V1_COUNTER, read_oom_kills, wait_for_oom_kill
 
 _MONITOR_SECONDS = 2.0
 _MONITOR_POLL_SECONDS = 0.01
+_NEW_PROCESS_SECONDS = 60.0
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 
@@ -43,6 +45,7 @@ class ProcessWatcher:
         self._processes: dict[str, trio.CancelScope] = {}
         self._descriptors: dict[str, int] = {}  # the pidfd of each watched process
         self._monitors: dict[str, trio.CancelScope] = {}
+        self._oom_watches: dict[str, trio.CancelScope] = {}
         self._ended: dict[str, trio.Event] = {}
         self._oom_kills: dict[str, int | None] = {}
 
@@ -58,6 +61,11 @@ class ProcessWatcher:
         self._descriptors[container_id] = descriptor
         cleanup_parent = monitor_pid if has_own_pid_namespace(pid) else 0
         self._nursery.start_soon(self._wait_process, container_id, scope, descriptor, counter, cleanup_parent)
+        if counter is not None and counter.name == V1_COUNTER:
+            # A container that has survived a kill while no worker ran is left alone.
+            known_kills = read_oom_kills(counter) if process_age_seconds(pid) > _NEW_PROCESS_SECONDS else 0
+            scope = self._oom_watches[container_id] = trio.CancelScope()
+            self._nursery.start_soon(self._kill_after_oom, container_id, scope, counter, known_kills or 0)
         if monitor_pid and (monitor := _open_pidfd(monitor_pid)) is not None:
             scope = self._monitors[container_id] = trio.CancelScope()
             self._nursery.start_soon(self._wait_monitor, container_id, scope, monitor)
@@ -91,7 +99,7 @@ class ProcessWatcher:
             await self._ended[container_id].wait()
 
     def forget(self, container_id: str) -> None:
-        for scopes in (self._processes, self._monitors):
+        for scopes in (self._processes, self._monitors, self._oom_watches):
             if (scope := scopes.pop(container_id, None)) is not None:
                 scope.cancel()
         self.to_be_removed.discard(container_id)
@@ -112,7 +120,7 @@ class ProcessWatcher:
                     del self._descriptors[container_id]
             with ErrorBoundary("a container's exit", container=container_id):
                 if not scope.cancel_called:
-                    self._oom_kills[container_id] = _read_oom_kills(counter)
+                    self._oom_kills[container_id] = read_oom_kills(counter)
                 if cleanup_parent and container_id in self.to_be_removed:
                     await cancel_cleanup(container_id, cleanup_parent)
         if scope.cancel_called:  # ``forget`` was called, possibly just as the process exited
@@ -120,6 +128,12 @@ class ProcessWatcher:
         self._processes.pop(container_id, None)
         self._ended[container_id].set()
         self._on_end(container_id, "exited")
+
+    async def _kill_after_oom(self, container_id: str, scope: trio.CancelScope, counter: Path, known: int) -> None:
+        """End the whole container as cgroup v2 does, or a server that replaces its workers would hang unnoticed."""
+        with scope, ErrorBoundary("a container's OOM kills", container=container_id):
+            if await wait_for_oom_kill(counter, known):
+                self.send_signal(container_id, signal.SIGKILL)
 
     async def _wait_monitor(self, container_id: str, scope: trio.CancelScope, descriptor: int) -> None:
         with _closing(descriptor), scope:
@@ -175,20 +189,11 @@ def _oom_counter(pid: int) -> Path | None:
     entries = [line.split(":", 2) for line in lines]
     for _, controllers, path in entries:
         if "memory" in controllers.split(","):
-            return CGROUP_ROOT / "memory" / path.lstrip("/") / "memory.oom_control"
+            return CGROUP_ROOT / "memory" / path.lstrip("/") / V1_COUNTER
     for number, controllers, path in entries:
         if number == "0" and not controllers:
             return CGROUP_ROOT / path.lstrip("/") / "memory.events"
     return None
-
-
-def _read_oom_kills(counter: Path | None) -> int | None:
-    try:
-        text = counter.read_text() if counter is not None else ""
-    except OSError:
-        return None
-    counts = dict(line.split(maxsplit=1) for line in text.splitlines() if " " in line)
-    return int(counts["oom_kill"]) if "oom_kill" in counts else None
 
 
 # -- exec monitors; these functions read /proc, so call them in a thread ----------------------------------

@@ -130,11 +130,13 @@ async def test_oom_kill_is_reported() -> None:
         assert (state.exit_code, state.oom_killed) == (137, True)
 
 
-async def test_oom_kill_of_a_child_is_not_reported_for_the_container() -> None:
+@pytest.mark.parametrize("before", ["true", "sleep 2"], ids=["before it is watched", "while it is watched"])
+async def test_oom_kill_of_a_child_ends_the_container(before: str) -> None:
     async with opened() as (runtime, sandbox):
-        state = await started(runtime, sandbox, "tail /dev/zero; exit 3", limits=ResourceLimits(memory_bytes=16 * MIB))
+        script = f"{before}; tail /dev/zero; {FOREVER}"
+        state = await started(runtime, sandbox, script, limits=ResourceLimits(memory_bytes=16 * MIB))
         state = await ended(runtime, state.id)
-        assert (state.exit_code, state.oom_killed) == (3, False)
+        assert (state.exit_code, state.oom_killed) == (137, True)
 
 
 async def test_exit_is_reported_without_waiting_for_podman() -> None:
