@@ -27,7 +27,7 @@ _FAILED_MIN, _FAILING_SAMPLES_MIN = 5, 3  # one short burst can touch two sample
 
 def failure_of(host: str, results: Mapping[str, ProxyResult]) -> SiteFailure | None:
     """Judge one check, given the result from each node's proxy."""
-    failed = {node: each for node, each in sorted(results.items()) if not _has_answered(each)}
+    failed = {node: each for node, each in sorted(results.items()) if not has_answered(each)}
     if not failed:
         return None
     node, result = next(iter(failed.items()))
@@ -44,7 +44,7 @@ _CAUSES = {
 }
 
 
-def _has_answered(result: ProxyResult) -> bool:
+def has_answered(result: ProxyResult | None) -> bool:
     return site_check.is_answer(result) or result == _NOT_IMPLEMENTED
 
 

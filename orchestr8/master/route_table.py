@@ -28,7 +28,7 @@ from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
     *("app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit", "live"),
-    *("rewind", "volumes", "reach", "why"),
+    *("rewind", "site-checks", "volumes", "reach", "why"),
 )
 
 
@@ -56,6 +56,8 @@ def _import_handler(name: str) -> OwnRoute:
             from orchestr8.master.dashboard.live import answer
         case "rewind":
             from orchestr8.master.past.route import answer
+        case "site-checks":
+            from orchestr8.master.past.site_route import answer
         case "volumes":
             from orchestr8.master.storage.route import answer
         case "reach":

@@ -11,7 +11,7 @@ from orchestr8.cli.applications.rollouts.rollout import (
     selected_workloads,
     to_point_option,
     undo_rollouts,
-    wait_for_rollouts,
+    wait_for_rollback,
     with_data_option,
     workloads_among,
 )
@@ -42,7 +42,7 @@ Examples:
 @click.option("--at", metavar="TIME", help=AT_HELP)
 @click.option("--to-revision", type=click.IntRange(1), metavar="N", help="Revision to roll back to; default: prompt.")
 @click.option("--dry-run", is_flag=True, help="Show the choices, or the changes for one, without changing anything.")
-@click.option("--wait", is_flag=True, help="Wait until the rollout is complete.")
+@click.option("--wait", is_flag=True, help="Wait until the rollout is complete and the site answers.")
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_data_option
 @to_point_option
@@ -77,7 +77,7 @@ def rollback(
         wait_seconds = duration_seconds(options["timeout"])
         plan = rewind(cluster, request, dry_run=options["dry_run"], yes=options["yes"])
         if options["wait"] and not options["dry_run"]:
-            wait_for_rollouts(cluster, workloads_among(cluster, plan["restarted"], request.namespace), wait_seconds)
+            wait_for_rollback(cluster, workloads_among(cluster, plan["restarted"], request.namespace), wait_seconds)
         return
     interactive = not with_data and point is None and not to_revision
     has_timeline = is_app and interactive and print_timeline(cluster, items[0])

@@ -16,7 +16,12 @@ from orchestr8.cli.applications.rollouts.timeline import print_restore_points
 from orchestr8.cli.objects.operations import commands as operations
 from orchestr8.cli.objects.operations.releases import check_no_release
 from orchestr8.cli.objects.operations.rewind import RewindRequest, include_option, rewind, roll_out, target_of
-from orchestr8.cli.objects.operations.rollout_waits import wait_for_application, wait_for_followers, wait_rolled_out
+from orchestr8.cli.objects.operations.rollout_waits import (
+    wait_for_application,
+    wait_for_followers,
+    wait_for_site,
+    wait_rolled_out,
+)
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.objects.workloads.applications import all_workloads, main_workload
 from orchestr8.cli.objects.workloads.rollouts import (
@@ -140,7 +145,7 @@ Examples:
     callback=lambda _, __, value: value != "none",
     help="Show the diff without changing anything; client and server are equivalent.",
 )
-@click.option("--wait", is_flag=True, help="Wait until the rollout is complete.")
+@click.option("--wait", is_flag=True, help="Wait until the rollout is complete and the site answers.")
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_data_option
 @to_point_option
@@ -252,7 +257,14 @@ def undo_rollouts(
             names = [each["workload"] for each in plan["templates"]]
         changed += workloads_among(cluster, names, item.namespace)
     if wait and not dry_run:
-        wait_for_rollouts(cluster, changed, wait_seconds)
+        wait_for_rollback(cluster, changed, wait_seconds)
+
+
+def wait_for_rollback(cluster: Cluster, items: list[ResourceRef], wait_seconds: float) -> None:
+    deadline = cluster.clock.monotonic_seconds() + wait_seconds
+    wait_for_rollouts(cluster, items, wait_seconds)
+    for item in items:
+        wait_for_site(cluster, item, deadline)
 
 
 def wait_for_rollouts(cluster: Cluster, items: list[ResourceRef], wait_seconds: float) -> None:

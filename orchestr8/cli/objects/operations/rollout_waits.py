@@ -18,6 +18,7 @@ from orchestr8.errors import Forbidden, NotFound
 from orchestr8.util.terminal_text import sanitized
 
 _POLL_SECONDS = 0.2
+_SITE_SECONDS, _SITE_POLL_SECONDS = 60.0, 1.0
 
 
 def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float) -> None:
@@ -61,6 +62,23 @@ def wait_for_followers(cluster: Cluster, item: ResourceRef, wait_seconds: float)
             cluster.clock.sleep(_POLL_SECONDS)
         if follower.resource.kind == "Deployment" and not live["spec"].get("paused"):
             wait_rolled_out(cluster, follower, item.namespace, deadline - cluster.clock.monotonic_seconds())
+
+
+def wait_for_site(cluster: Cluster, item: ResourceRef, deadline: float) -> None:
+    """Wait until the workload's sites answer, as a server may open its port before it has loaded. Raises Failure."""
+    path = f"/orchestr8/v1/site-checks/{item.namespace}/{item.resource.plural}/{item.name}"
+    patient_until = cluster.clock.monotonic_seconds() + _SITE_SECONDS
+    try:
+        with printing.ProgressLine() as progress:
+            while failures := sanitized(", and ".join(cluster.api.get(path)["failures"])):
+                if (now := cluster.clock.monotonic_seconds()) >= min(deadline, patient_until):
+                    hint = f"orchestr8 why {quote(item.text)} -n {item.namespace}"
+                    code = TIMED_OUT if now >= deadline else FAILED
+                    raise Failure(f"{item.text} stays rolled back, but {failures}", hint, code)
+                progress.update("waiting for the site", failures)
+                cluster.clock.sleep(_SITE_POLL_SECONDS)
+    except (Forbidden, NotFound) as error:  # an older master lacks the route
+        printing.print_warnings([f"the sites of {item.text} were not checked: {error.message}"])
 
 
 def wait_for_application(cluster: Cluster, item: ResourceRef, generation: int, wait_seconds: float) -> None:
