@@ -80,6 +80,8 @@ def desired_objects(
         app, image_port = replace(app, port=port), port if is_from_image else None
     objects = [_updated(app, new, live.get(new["kind"]), change) for new in application_objects(app)]
     desired = next(each for each in objects if each["kind"] == "Deployment")
+    for service in (each for each in objects if each["kind"] == "Service"):
+        _correct_target_ports(service, desired)
     set_annotation(desired, IMAGE_PORT, str(image_port or ""))
     update_limits(desired, {"memory": app.memory, "cpu": app.cpu})
     origin.record_origin(desired, app.origin)
@@ -231,6 +233,21 @@ def _updated(app: DeployOptions, new: Document, live: Document | None, hosts: Ho
                 "--stop-pods"
             )
     return result
+
+
+def _correct_target_ports(service: Document, deployment: Document) -> None:
+    """Point the ports that `deploy` has created back at the application, if they lead to no declared port.
+
+    Another container may listen there, and may be what authenticates the requests, so such a pod is left alone.
+    """
+    pod = deployment["spec"]["template"]["spec"]
+    if len(pod["containers"]) > 1 or any(each.get("restartPolicy") for each in pod.get("initContainers", ())):
+        return
+    declared = [e.get(key) for e in main_container(deployment).get("ports", ()) for key in ("name", "containerPort")]
+    for port in service["spec"]["ports"]:
+        is_own = port.get("name") in (PORT_NAME, added_port_name(port["port"]))
+        if is_own and port.get("targetPort", port["port"]) not in declared:
+            port["targetPort"] = PORT_NAME
 
 
 def _update_deployment(app: DeployOptions, spec: Document, new: Document) -> None:

@@ -22,6 +22,7 @@ from orchestr8.api.application import (
     HIGH_ERROR_RATE,
     NOT_SERVED,
     PODS_UNAVAILABLE,
+    RELEASING,
     SITE_DOWN,
     STARTING,
     STOPPED,
@@ -36,7 +37,7 @@ from orchestr8.api.meta import Object
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.api.network.service import Service
-from orchestr8.api.operation import NEEDS, Operation
+from orchestr8.api.operation import FAILED, NEEDS, Operation
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -52,6 +53,7 @@ from orchestr8.master.state.application_members import ApplicationMembers, Workl
 from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.object_state import is_active
+from orchestr8.master.state.service_ports import backend_mismatches
 from orchestr8.master.status.problems.cluster import is_past_grace_period, workload_problems
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pod_remedies import scale_up_remedy
@@ -84,7 +86,13 @@ class HealthJudge:
     ) -> None:
         self._members, self._status, self._operations, self._now = members, status, operations, now
         self._view, self._namespace = members.view, members.namespace
-        self._was_unhealthy = status.health in (DOWN, DEGRADED) or status.reason in (RECOVERING, AWAITING_CHECK)
+        release = status.current_release
+        self._has_never_worked = bool(release and release.phase == FAILED and not status.last_good_release)
+        self._was_unhealthy = (
+            status.health in (DOWN, DEGRADED)
+            or status.reason in (RECOVERING, AWAITING_CHECK)
+            or (status.health == RELEASING and self._has_never_worked)
+        )
         self._pods: list[Pod] = []  # those that _pod_findings has seen
 
     def verdict(self) -> HealthVerdict:
@@ -103,7 +111,10 @@ class HealthJudge:
             *self._site_findings(),
         ]
         if not found:
-            return starting[0] if starting else self._recovery() or self._healthy()
+            recovery = None if starting else self._recovery()
+            if recovery and recovery.reason == AWAITING_CHECK and self._has_never_worked:
+                return HealthVerdict(DOWN, AWAITING_CHECK)  # its message is the failure of the release
+            return starting[0] if starting else recovery or self._healthy()
         cause, worst = found[0], min(found, key=lambda each: each.health != DOWN)
         message = cause.message if worst is cause else f"{cause.message}, and {worst.message}"
         return cause._replace(health=worst.health, message=message)
@@ -257,17 +268,20 @@ class HealthJudge:
 def site_verdicts(members: ApplicationMembers, failures: Sequence[SiteFailure]) -> Iterator[HealthVerdict]:
     """The application is down only if the main name of one of its Ingresses fails entirely."""
     where = f"-n {members.namespace}"
+    logs = f"orchestr8 logs app/{quote(members.name)} {where}"
     for ingress in members.labelled(Ingress) if failures else ():
         hosts = served_hosts(ingress)
         remedies = {
             CERTIFICATE_INVALID: f"orchestr8 describe {quote(title_of(ingress))} {where}"
             "  # then replace or delete its Secret",
-            HIGH_ERROR_RATE: f"orchestr8 top sites {where} --since 1h  # if it began with a deploy, roll that back",
+            HIGH_ERROR_RATE: f"{logs} --requests --status 5xx  # without these options, it shows the application's log",
         }
         for each in (each for each in failures if each.host in hosts):
             health = DOWN if each.host == hosts[0] and not each.is_partial else DEGRADED
-            remedy = remedies.get(each.reason, f"orchestr8 logs app/{quote(members.name)} {where}")
-            yield HealthVerdict(health, each.reason, f"the site {each.host} {each.cause}", remedy)
+            message, remedy = f"the site {each.host} {each.cause}", remedies.get(each.reason, logs)
+            if each.reason != CERTIFICATE_INVALID and (wrong := next(backend_mismatches(members.view, ingress), None)):
+                message, remedy = f"{message}: {wrong.cause}", wrong.remedy
+            yield HealthVerdict(health, each.reason, message, remedy)
 
 
 def _is_rolling_out(workload: Workload) -> bool:

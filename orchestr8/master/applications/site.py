@@ -30,6 +30,7 @@ from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
 from orchestr8.master.ingress.site_probe import request_site
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.state.service_ports import backend_mismatches
 from orchestr8.master.status.problems.cluster import pod_problem
 
 _POLL_SECONDS = 0.1
@@ -98,6 +99,9 @@ class ReleaseSites:
             step = f"waiting for the site: {obstacle.text}"
             await session.pause(step, 1.0 if error else _POLL_SECONDS, is_failing=is_failing)
         if obstacle is not None and not error:
+            ingress = session.view.get(Ingress, session.namespace, self._ingress) if results else None
+            if ingress and not obstacle.hint and (wrong := next(backend_mismatches(session.view, ingress), None)):
+                obstacle = SiteObstacle(wrong.cause, wrong.remedy)
             hint = obstacle.hint or f"orchestr8 why ingress/{quote(self._ingress)} -n {session.namespace}"
             reason = TIMED_OUT if session.is_overdue else WORK_FAILED
             raise OperationFailed(f"{report['url']} is not served: {obstacle.text}", hint, reason)

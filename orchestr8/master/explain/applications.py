@@ -28,9 +28,11 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.access.updaters import find_updater
+from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.state.application_members import find_application, used_databases
 from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.object_state import is_active
+from orchestr8.master.state.service_ports import port_mismatch
 from orchestr8.master.status.problems.applications import is_health_problem
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
@@ -154,7 +156,9 @@ def failed_release(view: View, obj: Object, application: str, known: Iterable[Pr
     if release.operation:
         remedy = f"{operation_command('follow', release.operation, namespace)}  # shows its log"
     cause = f"the last release failed: {release.message}"
-    return [Problem(reason="ReleaseFailed", cause=cause, hurts=_subject(obj), remedy=remedy, since=release.started_at)]
+    operation = find_operation(view, namespace, release.operation)  # it is deleted after two days
+    since = operation.status.updated_at if operation else release.started_at
+    return [Problem(reason="ReleaseFailed", cause=cause, hurts=_subject(obj), remedy=remedy, since=since)]
 
 
 def _backends(ingress: Ingress) -> list[str]:
@@ -272,6 +276,11 @@ def _describe_selection(service: Service, pods: Sequence[Pod]) -> list[str]:
             f"Port {port.port} has no endpoints: no pod has a port named {port.target_port}. Fix its targetPort."
             for port in service.spec.ports
             if isinstance(port.target_port, str) and port.target_port not in port_names
+        ),
+        *(
+            f"Port {port.port} may lead nowhere: {wrong.cause}."
+            for port in service.spec.ports
+            if isinstance(port.target_port, int) and (wrong := port_mismatch(service, port, pods))
         ),
     ]
 

@@ -152,6 +152,7 @@ async def test_real_requests_that_fail_count_although_the_front_page_answers(tmp
         for respond, health in ((fail_writes, "Down"), (fail_some, "Degraded")):
             sites.respond = respond
             await sites.becomes(health, "HighErrorRate", "of its requests")
+            assert sites.status().remedy.startswith("orchestr8 logs app/shop -n default --requests --status 5xx")
             sites.respond = None
             await sites.recovers()
         async with sites.without_alarm("shop"):
@@ -216,6 +217,59 @@ async def test_one_out_of_memory_kill_is_mentioned(tmp_path, autojump_clock):
         for line in ("why app/shop", "why deploy/shop", "describe app shop"):
             printed = " ".join((await sites.cluster.attempt(line)).output.split())
             assert printed.count(f"pod {pod.metadata.name} ran out of memory at") == 1, printed
+
+
+async def test_a_rollback_that_is_waited_for_checks_the_site(tmp_path, autojump_clock):
+    async def load(write):
+        await trio.sleep_until(loaded_at)
+
+    async with two_sites(tmp_path) as sites:
+        cluster, sites.broken = sites.cluster, "wiki"
+        await cluster.run("set env deploy/wiki A=1")
+        await cluster.run("rollout status deploy/wiki")
+        loaded_at, sites.respond = trio.current_time() + 40, load
+        await cluster.run("rollback app/wiki --to-revision 1 --wait")
+        assert trio.current_time() >= loaded_at
+        sites.respond = responding(BUG)
+        printed = await cluster.fail("rollback app/wiki --to-revision 2 --wait")
+        assert f"stays rolled back, but the site {WIKI.host} responds with 500" in printed
+        assert "A=1" in await cluster.run("set env deploy/wiki --list")
+
+
+async def test_a_wrong_target_port_is_named_and_a_deploy_corrects_it(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites:
+        cluster, programs = sites.cluster, sites.owner.programs
+        connect = programs.connect
+
+        def connect_unless_closed(worker, address):
+            ports = (e.port for each in worker.kernel.ports if each.cluster_ip == address for e in each.backends)
+            return None if 81 in ports else connect(worker, address)
+
+        programs.connect = connect_unless_closed
+        patch = json.dumps([{"op": "replace", "path": "/spec/ports/0/targetPort", "value": 81}])
+        await cluster.run(f"patch service shop --type json -p '{patch}'")
+        cause = "service/shop has the targetPort 81, but its pods declare only port "
+        assert cause in " ".join((await cluster.attempt("why service/shop")).output.split())
+        await sites.becomes("Down", "SiteDown", cause)
+        assert "service/shop configured" in await cluster.run(descriptions.deploy(sites.owner, "shop"))
+        await sites.recovers()
+
+
+@pytest.mark.parametrize("flaw", ["500", "hang"])
+async def test_a_failed_first_release_is_down_from_its_failure_on(tmp_path, autojump_clock, flaw):
+    async with owned_cluster(Scenario(1, 20, ()), tmp_path, 1) as owner:
+        sites, cluster = Sites(owner), owner.cluster
+        await cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
+        line = descriptions.deploy_command(owner.images, WIKI, owner.images.new_version("wiki", flaw))
+        await cluster.fail(
+            f"{line} {descriptions.first_options(WIKI)} --timeout 40s", 1 if flaw == "500" else TIMED_OUT
+        )
+        failed_at = owner.world.clock.now()
+        assert await owner.wait_until(lambda: sites.status("wiki").health != "Releasing")
+        assert not await owner.wait_until(lambda: sites.status("wiki").health != "Down", 100), sites.describe("wiki")
+        problems = json.loads((await cluster.attempt("why app/wiki -o json")).stdout)["problems"]
+        (since,) = [each["since"] for each in problems if each["reason"] == "ReleaseFailed"]
+        assert abs(dt.datetime.fromisoformat(since) - failed_at) < dt.timedelta(seconds=3)
 
 
 async def test_a_certificate_for_another_name_or_an_expired_one(tmp_path, autojump_clock):

@@ -40,6 +40,19 @@ def test_error_names_the_field(fields: dict[str, Any], named: str) -> None:
     assert [cause.field for cause in raised.value.causes] == [named]
 
 
+@pytest.mark.parametrize(
+    ("target", "has_sidecar", "expected"), [(8080, False, "main"), (8000, False, 8000), (8080, True, 8080)]
+)
+def test_update_corrects_a_target_port_that_leads_nowhere(target: int, has_sidecar: bool, expected: object) -> None:
+    live = deployed({}, port=8000)
+    live["Service"]["spec"]["ports"] = [
+        {"name": "main", "port": 8000, "targetPort": target},
+        {"name": "metrics", "port": 9090, "targetPort": 9090},
+    ]
+    live["Deployment"]["spec"]["template"]["spec"]["containers"] += [{"name": "login", "image": "a"}] * has_sidecar
+    assert [each["targetPort"] for each in deployed(live)["Service"]["spec"]["ports"]] == [expected, 9090]
+
+
 def test_update_changes_only_what_it_specifies() -> None:
     live = deployed({}, port=80, host="a.org", env={"A": "1"}, volume=DATA, health_path="/up", env_secrets=("db",))
     live[CLAIM]["spec"]["resources"]["requests"]["storage"] = "5Gi"
