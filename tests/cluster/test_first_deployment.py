@@ -146,6 +146,11 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     expect(panel).to_contain_text("web already exists")
     fresh.cli("rollout", "follow", "deploy/web", check=False, timeout_seconds=180)  # until then, edits are refused
     fresh.cli("set", "image", "deploy/web", f"web={REGISTRY}/web:theirs")
+    until(  # the plan includes the revision, so a preview before that would be outdated again
+        "the new revision is numbered",
+        lambda: default.get("Deployment", "web"),
+        holds=lambda found: found["status"]["observedGeneration"] == found["metadata"]["generation"],
+    )
     button(panel, "Update").click()
     expect(panel).to_contain_text("changed since the preview")
     expect(panel.locator(".removed", has_text="image:")).to_contain_text("web:theirs")
