@@ -225,7 +225,7 @@ class _Agent:
             core.plugins.on_assignments,
             node.volume_cleanup.changed,
             node.space.changed,
-            node.snapshots.changed,
+            node.space_limiter.changed,
             lambda: node.replication.changed(confirmed=confirmed),
             node.prefetcher.changed,
             core.static_pods.changed.set,
@@ -326,7 +326,7 @@ class _Agent:
         start("saving the assignments", core.store.save_changes)
         start("volume cleanup", node.volume_cleanup.run)
         start("volume growth", node.space.run)
-        start("the space of thin volumes", node.snapshots.guard_space)
+        start("the space of thin volumes", node.space_limiter.run)
         start("read-only volumes", node.read_only_volumes.run)
         start("snapshot cleanup", node.snapshots.run)
         start("image prefetching", node.prefetcher.run)

@@ -40,6 +40,7 @@ from orchestr8.worker.agent.node.request_holds import RequestHolds
 from orchestr8.worker.agent.node.request_log import RequestLog
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
 from orchestr8.worker.agent.node.services import NodeServices
+from orchestr8.worker.agent.node.space_policy import SpaceLimiter
 from orchestr8.worker.agent.node.static_pods import StaticPods
 from orchestr8.worker.agent.node.status import NodeStatusManager
 from orchestr8.worker.agent.node.traffic_history import TrafficHistory
@@ -234,6 +235,7 @@ class NodeComponents:
         self.credentials = PodCredentials(host, clock, core.connection)
         self.volume_cleanup = VolumeDirectoryCleanup(context)
         self.space = SpaceReporter(context, core.connection)
+        self.space_limiter = SpaceLimiter(context)
         self.snapshots = SnapshotService(context)
         self.replication = ReplicationManager(context, core.connection, core.notify_pod)
         self.prefetcher = ImagePrefetcher(context, images, lambda: DISK in self.eviction.conditions)

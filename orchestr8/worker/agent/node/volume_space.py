@@ -24,7 +24,7 @@ from orchestr8.rpc.methods.nodes import NODE_SPACE
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import FreeSpace, VolumeFailed
-from orchestr8.worker.agent.storage.space_policy import kept_bytes
+from orchestr8.worker.agent.node.space_policy import kept_bytes
 
 _MIB = 1 << 20
 _HEADROOM_BYTES_MIN, _HEADROOM_BYTES_MAX = 512 * _MIB, 4096 * _MIB

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 
 import trio
@@ -12,10 +11,9 @@ from orchestr8.rpc.methods import Empty, TypedStream
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.host.volumes.base import VolumeBounds, VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.storage.changes import summarize_changes
 from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
-from orchestr8.worker.agent.storage.space_policy import space_policy
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, bind_volume_request, reporting_failures
 
 _STEP_SECONDS = 60.0  # the volumes are locked meanwhile; a pause has its own, shorter limit
@@ -26,7 +24,6 @@ class SnapshotService:
         self._replacer = VolumeReplacer(context.host.volumes, context.assignments, context.settings.node_name)
         self._context = context
         self._disks = context.host.volumes.disks
-        self._bounds: Mapping[str, VolumeBounds] = {}
         self.service = RpcService(
             bind_volume_request(volume_rpc.VOLUME_GROW, self._disks.grow),
             bind_volume_request(volume_rpc.VOLUME_CLONE, self._disks.clone),
@@ -41,14 +38,6 @@ class SnapshotService:
     async def run(self) -> None:
         """Keep space free in the node's volumes until cancelled."""
         await DiskKeeper(self._context).run()
-
-    async def guard_space(self) -> None:
-        await self._disks.guard_space(lambda: space_policy(self._context.assignments()))
-
-    def changed(self) -> None:
-        if (bounds := space_policy(self._context.assignments()).bounds) != self._bounds:
-            self._bounds = bounds
-            self._disks.review_space()
 
     async def _create_together(
         self, group: volume_rpc.SnapshotGroup, stream: TypedStream[volume_rpc.GroupProgress, Empty]

@@ -1,14 +1,16 @@
-"""Derive from a node's assignments how large its thin volumes may become. Pure."""
+"""Derive from a node's assignments how large its thin volumes may become, and have the host enforce that."""
 
 from __future__ import annotations
 
 import functools
+from collections.abc import Mapping
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.limits import MIB
 from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.eviction.thresholds import thresholds
 from orchestr8.worker.agent.host.volumes.base import SpacePolicy, VolumeBounds
 
@@ -29,3 +31,17 @@ def space_policy(assignments: Assignments) -> SpacePolicy:
             limit = VolumeLayout(fs_type=BTRFS, size_bytes=max(growth.size_limit_bytes(volume), layout.size_bytes))
             bounds[volume.metadata.name] = VolumeBounds(layout.reserved_bytes, limit.reserved_bytes)
     return SpacePolicy(bounds, functools.partial(kept_bytes, assignments.settings().spec.nodes))
+
+
+class SpaceLimiter:
+    def __init__(self, context: AgentContext) -> None:
+        self._assignments, self._disks = context.assignments, context.host.volumes.disks
+        self._bounds: Mapping[str, VolumeBounds] = {}
+
+    async def run(self) -> None:
+        await self._disks.guard_space(lambda: space_policy(self._assignments()))
+
+    def changed(self) -> None:
+        if (bounds := space_policy(self._assignments()).bounds) != self._bounds:
+            self._bounds = bounds
+            self._disks.review_space()
