@@ -190,7 +190,7 @@ class VolumeDataManager:
     ) -> WriteResult:
         """Move the data to another node or class. Either all ``companions`` move with it, or nothing moves."""
         if not self._is_committed:
-            to = await sized_for_move(self._store.view(), self._sessions, bound, to)
+            to = await sized_for_move(self._store.view(), self._sessions, bound, to, companions)
 
         async def fill(free_volume: _FreeVolume) -> WriteResult:
             await free_volume(to_switch=False)  # before reading, or the copy would miss the last writes

@@ -84,7 +84,7 @@ async def sized_for_move(
     sessions: StreamOpener,
     bound: BoundClaim,
     to: Destination,
-    companions: Sequence[tuple[BoundClaim, Destination]] = (),
+    companions: Sequence[tuple[BoundClaim, Destination]],
 ) -> Destination:
     """Like ``sized_for_data``, for the data that the volume has now. That of its companions must fit beside it."""
     thin = [each.volume for each, there in ((bound, to), *companions) if _is_thin(each.volume, there)]
