@@ -25,6 +25,7 @@ _FILE_SYSTEM_INFO, _CREATE_SNAPSHOT = 0x8400941F, 0x50009417
 _START_COMMIT, _WAIT_FOR_COMMIT = 0x80089418, 0x40089416
 _DEVICE_INFO, _RESIZE, _TRIM = 0xD000941E, 0x50009403, 0xC0185879
 _ADD_DEVICE, _REMOVE_DEVICE, _SET_RECEIVED = 0x5000940A, 0x5000943A, 0xC0C89425
+_CONTROL, _SCAN_DEVICE = Path("/dev/btrfs-control"), 0x50009404
 _READ_ONLY, _DEVICE_BY_ID = 2, 8
 _COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
 _LAST = (1 << 64) - 1
@@ -196,6 +197,12 @@ def newest_device(mount_point: Path) -> int:
     """Return the ID of the only device that is not a seed."""
     with opened(mount_point) as descriptor:
         return _read_info(descriptor)[0]
+
+
+def register_device(device: str) -> None:
+    """Name a device for the next mount. In Linux 6.1, the option device= makes a mount read-only if the device is."""
+    with opened(_CONTROL) as control:
+        fcntl.ioctl(control, _SCAN_DEVICE, bytearray(_NAME.pack(os.fsencode(device))))
 
 
 def add_device(mount_point: Path, device: str) -> None:

@@ -48,7 +48,7 @@ _FORMAT = {
     EXT4: ("mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-T", "default", "-E", "nodiscard,lazy_itable_init=0"),
 }
 _MOUNT_OPTIONS = {BTRFS: "noatime,nodiscard", EXT4: "noatime,nodiscard,noinit_itable"}
-# The kernel remembers one device for each seed, the last that a mount or udev has named, and each copy has its own.
+# The kernel remembers one device for each seed, the last that we or udev have named, and each copy has its own.
 _seed_mounts = threading.RLock()
 _SEED_MOUNT_TRIES = 4
 
@@ -238,12 +238,15 @@ class VolumeDisk:
             devices = [stack.enter_context(loop.attached_read_only(each)) for each in self.seeds.values()]
             if not devices:
                 raise VolumeFailed("the volume's seeds are gone")
-            options = [*(f"device={each}" for each in devices), *([] if sprout else ["ro"])]
-            for _ in range(_SEED_MOUNT_TRIES - 1):
-                with contextlib.suppress(VolumeFailed):
-                    self.mount_device(sprout or devices[-1], *options)
+            for tries_left in reversed(range(_SEED_MOUNT_TRIES)):
+                try:
+                    for each in devices:
+                        btrfs.register_device(each)
+                    self.mount_device(sprout or devices[-1], *([] if sprout else ["ro"]))
                     return
-            self.mount_device(sprout or devices[-1], *options)
+                except (OSError, VolumeFailed):
+                    if not tries_left:
+                        raise
 
     def mark_incomplete(self) -> None:
         replace_file(self.generation / _INCOMPLETE, b"")
