@@ -54,7 +54,7 @@ class HostSpace(NamedTuple):
         return max(self.available_bytes - kept_bytes, (above_critical - growth_bytes) // 2, 0)
 
 
-class Usage(NamedTuple):
+class ThinUsage(NamedTuple):
     """A mounted thin volume. ``allocated_bytes`` is what its own image takes of the node's disk.
 
     ``shared_bytes`` is the data that a copy still reads from its seeds. It counts as both capacity and usage.
@@ -86,7 +86,7 @@ class Usage(NamedTuple):
         return self.unused_bytes - untrimmable_bytes > max(self.own_bytes // 16, _UNUSED_BYTES_MIN)
 
 
-def choose_capacity(usage: Usage, size_bytes: int, limit_bytes: int, room_bytes: int) -> int:
+def choose_capacity(usage: ThinUsage, size_bytes: int, limit_bytes: int, room_bytes: int) -> int:
     """Return the capacity for a volume of this size and limit. Each change is a commit, so small ones are skipped."""
     used_bytes, capacity_bytes = usage.used_bytes, usage.capacity_bytes
     ahead_bytes = max(_AHEAD_BYTES, used_bytes // 2)

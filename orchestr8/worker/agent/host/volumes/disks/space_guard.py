@@ -28,7 +28,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import SpacePolicy, VolumeBounds, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import allowance, space, thin
-from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, Usage
+from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, ThinUsage
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 
 RESERVE = ".reserve"
@@ -53,7 +53,7 @@ class _Volume:
     """
 
     disk: VolumeDisk
-    usage: Usage
+    usage: ThinUsage
     first_capacity_bytes: int
     growth_bytes: float = 0
     active_at: float = -math.inf
@@ -65,7 +65,7 @@ class _Volume:
     untrimmable_bytes: int = 0
     not_before: dict[str, float] = field(default_factory=dict)  # by kind of job; infinite while one runs
 
-    def record(self, usage: Usage, now: float) -> None:
+    def record(self, usage: ThinUsage, now: float) -> None:
         added_bytes = usage.used_bytes - self.usage.used_bytes
         self.growth_bytes, self.usage = max(self.growth_bytes + added_bytes, 0), usage
         if abs(added_bytes) >= MIB // 4:
@@ -205,7 +205,7 @@ class SpaceGuard:
                         thin.trim(disk)
 
 
-def _first_seen(disk: VolumeDisk, usage: Usage) -> _Volume:
+def _first_seen(disk: VolumeDisk, usage: ThinUsage) -> _Volume:
     """A full volume may have been stopped before the worker restarted, so all of its data counts as recent."""
     is_full = usage.free_bytes < allowance.RUNWAY_BYTES // 8
     size_bytes = disk.backing.path.stat().st_size + usage.shared_bytes

@@ -20,7 +20,7 @@ from orchestr8.limits import MIB
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.trees import BLOCK_BYTES
 from orchestr8.worker.agent.host.volumes.disks import btrfs
-from orchestr8.worker.agent.host.volumes.disks.allowance import Usage
+from orchestr8.worker.agent.host.volumes.disks.allowance import ThinUsage
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
 
 _BALLOON = "balloon"
@@ -45,7 +45,7 @@ def _lock(generation: Path, purpose: str) -> threading.RLock:
         return _locks.setdefault((generation.stat().st_ino, purpose), threading.RLock())
 
 
-def measure(disk: VolumeDisk, *, with_pending: bool = True) -> Usage:
+def measure(disk: VolumeDisk, *, with_pending: bool = True) -> ThinUsage:
     """Raises OSError. The caller must have the ``capacity_lock``."""
     with _mounted(disk) as top:
         pending_bytes = btrfs.pending_bytes(top) if with_pending else 0  # first, so that no writeback is missed
@@ -53,7 +53,7 @@ def measure(disk: VolumeDisk, *, with_pending: bool = True) -> Usage:
         capacity_bytes = btrfs.device_bytes(top) - _balloon_bytes(top) + shared_bytes - _sprouting_bytes(disk, top)
         status = os.statvfs(top)
         used_bytes = capacity_bytes - status.f_bavail * status.f_frsize + pending_bytes
-    return Usage(capacity_bytes, used_bytes, disk.backing.path.stat().st_blocks * BLOCK_BYTES, shared_bytes)
+    return ThinUsage(capacity_bytes, used_bytes, disk.backing.path.stat().st_blocks * BLOCK_BYTES, shared_bytes)
 
 
 def set_capacity(disk: VolumeDisk, capacity_bytes: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, Usage, choose_capacity, share_reserve
+from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, ThinUsage, choose_capacity, share_reserve
 
 MIB, GIB = 1 << 20, 1 << 30
 
@@ -39,7 +39,7 @@ def test_the_disk_stays_critical_until_it_has_room_for_the_reserve():
     ],
 )
 def test_capacity_follows_the_limit_and_the_disk(capacity, used, size, limit, room, expected):
-    usage = Usage(capacity * MIB, used * MIB, used * MIB)
+    usage = ThinUsage(capacity * MIB, used * MIB, used * MIB)
     assert choose_capacity(usage, size * MIB, limit * MIB, room * MIB) == expected * MIB
 
 
