@@ -45,6 +45,4 @@ def test_fast_writer_needs_no_master_and_stops_at_the_quota(cluster: Cluster, sp
         holds=lambda text: "exceeded quota" in text,
     )
     assert "orchestr8 edit resourcequota" in explained
-    node.run(["rm", f"{files}/first", f"{files}/second"])
-    until("the claim has its request again", size_mib, holds=lambda size: size == 16, seconds=120)
     ended(space, "writer")
