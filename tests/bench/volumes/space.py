@@ -31,6 +31,7 @@ from tests.cluster.lab.registry import WEB
 _VOLUMES, _NAMESPACE = "/var/lib/orchestr8/worker/volumes", "shop"
 _EMPTY_MIB, _MANY_MIB, _LOAD_RATIO, _COPY_SECONDS, _COPY_MIB = 64, 4096, 1.3, 5.0, 100
 _HANG_SECONDS, _ROWS_PER_MIB = 3_600, 896  # a page holds seven
+_MARGIN_SECONDS = 2  # the archive dates its uploads to the second
 _RANDOM_BYTES = " || ".join(["sha512(float8send(random()))"] * 17)
 
 
@@ -179,12 +180,15 @@ def measure_trash(sizes: Sizes) -> list[Figure]:
         host.fill("kept", sizes.rewound_mib)
         host.start_archiving()
         host.sql("create table marker as select 1")
+        time.sleep(_MARGIN_SECONDS)
         moment = dt.datetime.now(dt.UTC)
+        time.sleep(_MARGIN_SECONDS)
         host.fill("later", 1)
         database = Series("the database", [int(host.sql("select sum(pg_database_size(oid)) from pg_database")) / MIB])
         before_mib = host.disk_mib()
-        host.cli("database", "restore", "db", f"--at={moment.isoformat()}", "--yes")
-        assert host.sql("select count(*) from pg_class where relname in ('marker', 'later')") == "1"
+        printed = host.cli("database", "restore", "db", f"--at={moment.isoformat()}", "--yes")
+        tables = host.sql("select relname from pg_class where relname in ('marker', 'later')")
+        assert tables == "marker", f"the rewind left the tables {tables!r}: {printed}"
         beside = [database, Series("its volume before", [before_mib]), host.listed("trashBytes")]
         return [Figure("the trash after a rewind", "MiB", [host.disk_mib(".trash")], 1 + _EMPTY_MIB, beside=beside)]
 

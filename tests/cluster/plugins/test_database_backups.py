@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -67,18 +68,21 @@ def _classes(plugin_cluster: Cluster, export: object) -> Iterator[None]:
     plugin_cluster.api.request("DELETE", f"{path}/ext4")
 
 
-@pytest.mark.usefixtures("_classes", "backup_target")
+@pytest.mark.usefixtures("_classes")
 @pytest.mark.parametrize(("engine", "storage_class"), [("postgres", "nas"), ("mariadb", "local"), ("valkey", "ext4")])
-def test_backup_under_load_restores_to_a_consistent_database(cluster: Cluster, engine: str, storage_class: str) -> None:
-    def run(script: str) -> str:
-        return here.run("exec", "deploy/db", "--", "sh", "-ec", script)
+def test_backup_under_load_restores_to_a_consistent_database(
+    cluster: Cluster, engine: str, storage_class: str, request: pytest.FixtureRequest
+) -> None:
+    def run(script: str, *, check: bool = True) -> str:
+        return here.run("exec", "deploy/db", "--", "sh", "-ec", script, check=check)
 
-    def count_rows() -> int:
-        rows, counter = map(int, run(ledger.totals).split())
-        return rows if rows == counter else -1
+    def read_totals() -> list[int]:
+        """Return nothing while a scheduled backup pauses the container, which then refuses commands."""
+        match = re.fullmatch(r"(\d+) (\d+)", run(ledger.totals, check=False).strip())
+        return [int(each) for each in match.groups()] if match else []
 
-    def wait_for_rows(count: int) -> int:
-        return until("the writer continues", lambda: int(run(ledger.totals).split()[0]), holds=count.__lt__)
+    def wait_for_rows(count: int) -> list[int]:
+        return until(f"it has over {count} rows", read_totals, holds=lambda it: it and it[0] > count, seconds=120)
 
     ledger = LEDGERS[engine]
     with space(cluster.api, f"ledger-{engine}") as namespace:
@@ -92,12 +96,14 @@ def test_backup_under_load_restores_to_a_consistent_database(cluster: Cluster, e
             if "trial" not in (name := each["metadata"]["name"])
         )
         run(f"{ledger.create}; (while :; do {ledger.transfer}; done) </dev/null >/dev/null 2>&1 &")
-        before = wait_for_rows(1_000)
+        before, _ = wait_for_rows(1_000)
 
+        request.getfixturevalue("backup_target")
         assert "warning" not in here.run("volume", "backup", claim)
         backup = json.loads(here.run("volume", "list-backups", claim, "-o", "json"))["backups"][-1]
-        assert not backup["isLiveCopy"] and not backup["changed"]["count"]
-        after = wait_for_rows(wait_for_rows(before))
+        assert not backup["isLiveCopy"] and not backup["changed"]
+        after, _ = wait_for_rows(wait_for_rows(before)[0])
 
         here.run("volume", "restore", claim, f"--from={backup['id']}", "--yes")
-        assert before <= count_rows() < after
+        rows, counter = wait_for_rows(0)
+        assert before <= rows == counter < after
