@@ -2,8 +2,6 @@
 
 import { bytes, h, may } from "../lib/ui.js";
 import { muted } from "./object_parts.js";
-import { VOLUMES } from "./volume_actions.js";
-import { pollVolumes } from "./volume_backups.js";
 
 const sum = (volumes, field) => volumes.reduce((total, each) => total + (each[field] ?? 0), 0);
 
@@ -32,6 +30,11 @@ export function followVolumes(page, namespace, redraw) {
   let hasStarted = false;
   async function start() {
     hasStarted = true;
+    // The start page must not wait for these modules.
+    const [{ VOLUMES }, { pollVolumes }] = await Promise.all([
+      import("./volume_actions.js"),
+      import("./volume_backups.js"),
+    ]);
     const mayListClaims = await may({ verb: "list", kind: "PersistentVolumeClaim", namespace });
     if (!mayListClaims && !(await may({ verb: "get", path: VOLUMES }))) return;
     pollVolumes(page, (answer) => {

@@ -34,13 +34,17 @@ _GROWTH_SECONDS = 15.0  # a volume that has not grown by then probably cannot
 _RECENT = dt.timedelta(days=1)  # a release of this age may still need to be undone
 
 
+def _sizes_of(volume: PersistentVolume) -> tuple[object, ...]:
+    return volume.spec.capacity, growth.read_request(volume), growth.size_limit_bytes(volume)
+
+
 class DiskKeeper:
     def __init__(self, context: AgentContext) -> None:
         self._context = context
         self._disks = context.host.volumes.disks
         self._kept: set[str] = set()
         self._growth_deadlines: dict[str, tuple[int, float]] = {}  # by volume, with the size that it wants to exceed
-        self._next_snapshots: dict[str, tuple[str, float]] = {}  # by volume, with its resourceVersion
+        self._next_snapshots: dict[str, tuple[PersistentVolume, float]] = {}  # by volume, as it was last seen
 
     async def run(self) -> None:
         """Run until cancelled. Each volume has its own task, because a compaction is long and a copy can freeze."""
@@ -67,6 +71,8 @@ class DiskKeeper:
                         is_reported = self._disks.holds_snapshots(name)
                         await self._report_layout(volume)
                         await self._snapshot_if_due(volume)
+                    else:
+                        self._next_snapshots.pop(name, None)
                     await self._disks.compact(name)
                     await self._disks.wait_until_low_on_space(name, next_tick(_RESYNC_SECONDS) - trio.current_time())
         except VolumeFailed as error:
@@ -77,13 +83,17 @@ class DiskKeeper:
             self._next_snapshots.pop(name, None)
 
     async def _snapshot_if_due(self, volume: PersistentVolume) -> None:
-        """A change of the object makes a snapshot due at once, because a restore may have replaced the data."""
+        """A change of the object makes a snapshot due at once, because a restore may have replaced the data.
+
+        A change of its size does not, or the snapshots would keep every stage of a bulk load.
+        """
         name = volume.metadata.name
-        version = volume.metadata.resource_version or ""
-        last_version, due = self._next_snapshots.get(name, ("", 0.0))
-        if version == last_version and trio.current_time() < due:
+        last, due = self._next_snapshots.get(name, (volume, 0.0))
+        is_changed = last.metadata.resource_version != volume.metadata.resource_version
+        if trio.current_time() < due and not (is_changed and _sizes_of(last) == _sizes_of(volume)):
+            self._next_snapshots[name] = volume, due
             return
-        self._next_snapshots[name] = version, next_tick(PERIODIC_SNAPSHOT_SECONDS)
+        self._next_snapshots[name] = volume, next_tick(PERIODIC_SNAPSHOT_SECONDS)
         try:
             await self._disks.take_periodic(name)
         except VolumeFailed as error:

@@ -83,3 +83,24 @@ async def test_volumes_get_their_periodic_snapshots_at_the_same_tick(nursery, au
         await trio.sleep(42)
     await trio.sleep(600)
     assert times["files"][-2:] == times["database"][-2:] == pytest.approx([300, 600])
+
+
+async def test_a_new_size_causes_no_snapshot_but_another_change_does(nursery, autojump_clock, monkeypatch):
+    async def take_periodic(disks, name):
+        versions.append(volume.metadata.resource_version)
+
+    versions, volume = [], with_metadata(VOLUME, resource_version="1")
+    monkeypatch.setattr(FullDisk, "take_periodic", take_periodic)
+    context = SimpleNamespace(
+        host=SimpleNamespace(volumes=SimpleNamespace(disks=FullDisk(dt.timedelta()))),
+        assignments=lambda: SimpleNamespace(volumes=lambda: [volume], volume=lambda name: volume),
+        settings=SimpleNamespace(node_name="w1"),
+        outbox=SimpleNamespace(event=lambda *arguments: None),
+    )
+    nursery.start_soon(DiskKeeper(context).run)
+    for version in "234":
+        await trio.sleep(20)
+        request = growth.SpaceRequest(2 << 30 if version == "2" else 3 << 30, is_record=True)
+        volume = with_metadata(growth.with_request(volume, request), resource_version=version)
+    await trio.sleep(20)
+    assert versions == ["1", "4"]
