@@ -134,8 +134,9 @@ AREAS = {
         "worker/agent/volumes worker/agent/host/volumes",
         "simulation/operations simulation/replication integration/master/storage integration/worker/agent/volumes "
         "integration/cli/data cluster/volumes cluster/data/test_[rst]*.py "
-        "cluster/data/test_confinement.py simulation/procedures simulation/combinations fleet",
-        "storage nfs replicated",
+        "cluster/data/test_confinement.py cluster/test_full_disk.py simulation/procedures simulation/combinations "
+        "fleet",
+        "storage nfs full_disk replicated",
     ),
     "backups": Area(
         "backup master/cluster_backups cli/data/backups cli/data/exports cli/hosts/setup/*restore*.py",

@@ -169,6 +169,7 @@ VMS = (
     _vm("node", 45, *vm.LANES[0]),
     _vm("network", 60, *(part for part in vm.LANES[1] if part not in vm.PLATFORMS)),
     *(_vm(part, 25, part, load=vm.HOSTS.get(part, 1) * LOAD_PER_CORE) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
+    *(_vm(part, 30, part) for part in vm.ON_DEBIAN12),
     *(_vm(part, _REPLICATED_MINUTES.get(part, 50), part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
 YEAR = Part(

@@ -15,6 +15,7 @@ packages.
 - `power`: the order of shutdown, and power loss while pods start
 - `uninstall`: that nothing is left behind
 - `debian12`, `testing`, `arm64`: one restricted pod behind a Service on that platform
+- `full_disk`: power cuts while the disk under thin volumes fills up, on Debian 12; runs only when it is named
 - `replicated`: replicated volumes; runs only when it is named
 
 To save time, the images boot without an initramfs, CPU mitigations or address randomisation. They have Podman, HAProxy

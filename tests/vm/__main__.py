@@ -23,7 +23,7 @@ def main(only: str = "") -> int:
     pytest = [sys.executable, "-m", "pytest", "-v", "--no-header", "--show-capture=no", "--tb=short", "--durations=20"]
     processes = [
         subprocess.Popen([*pytest, "-pno:cacheprovider", *paths], stdout=subprocess.PIPE, text=True)
-        for lane in (*parts.LANES, parts.VARIANTS, parts.REPLICATED)
+        for lane in (*parts.LANES, parts.VARIANTS, parts.ON_DEBIAN12, parts.REPLICATED)
         if (paths := [path for part in lane if part in chosen for path in parts.paths_of(part)])
     ]
     for lane, process in enumerate(processes, start=1):

@@ -11,6 +11,8 @@ LANES = (
 )
 # These stand in for other systems. They need images of their own, and run only on request.
 VARIANTS = ("ufw", "firewalld", "lxc", "minimal_kernel")
+# These fill the disk of their own Debian 12 host and reboot it several times, so they also run only on request.
+ON_DEBIAN12 = ("full_disk",)
 # The parts that keep more than one VM busy throughout. Each emulated VM needs a core of its own.
 HOSTS = {"ufw": 2, "firewalld": 2}
 # These take hours and keep two cores busy, so they also run only on request. The name "replicated" selects them all.
@@ -21,7 +23,7 @@ REPLICATED = {
     "replicated_load": ("load",),
 }
 DEFAULT = tuple(part for lane in LANES for part in lane)
-ALL = (*DEFAULT, *VARIANTS, *REPLICATED)
+ALL = (*DEFAULT, *VARIANTS, *ON_DEBIAN12, *REPLICATED)
 
 
 def choose(only: str) -> list[str]:

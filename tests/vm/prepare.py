@@ -11,8 +11,9 @@ from tests.vm import images, parts, variants
 
 
 def main(only: str = "") -> None:
+    platforms = PLATFORMS | dict.fromkeys(parts.ON_DEBIAN12, PLATFORMS["debian12"])
     needs = {
-        (*PLATFORMS.get(part, ("trixie", platform.machine())), part if part in parts.VARIANTS else "")
+        (*platforms.get(part, ("trixie", platform.machine())), part if part in parts.VARIANTS else "")
         for part in parts.choose(only)
     }
     for release, architecture, variant in sorted(needs):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.vm.replicated.ledger import Instance, Ledger
+from tests.support.volumes.ledger import Instance, Ledger
 
 
 def write(ledger: Ledger, instance: Instance) -> int:

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 
 from tests.cluster import api
+from tests.support.volumes.checker import Checker
 from tests.vm.qemu import GATEWAY, TIMEOUT_SECONDS, Vm, until
 from tests.vm.replicated import drbd, writers
-from tests.vm.replicated.checker import Checker
 from tests.vm.replicated.cluster import Object, VmCluster
 from tests.vm.replicated.volume import VOLUMES, Volume, read_volume
 
@@ -130,7 +130,7 @@ def purge_volumes(cluster: VmCluster) -> None:
 def checked_workload(cluster: VmCluster) -> Iterator[Workload]:
     """Yield a workload that is not started yet. Afterwards, repair the cluster and delete the workload."""
     listener = cluster.inside(socket.create_server, (GATEWAY, 0))
-    with contextlib.closing(Checker(listener)) as checker:
+    with contextlib.closing(Checker(listener, TIMEOUT_SECONDS)) as checker:
         workload = Workload(cluster, checker, listener.getsockname()[1])
         try:
             yield workload

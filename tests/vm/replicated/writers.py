@@ -1,21 +1,16 @@
-"""StatefulSets that write records to a claim and acknowledge them to the checker. checker.py describes the protocol."""
+"""StatefulSets that write records to a claim and acknowledge them to the checker."""
 
 from __future__ import annotations
 
 from tests.cluster import manifests
 from tests.cluster.lab.lab import REGISTRY
 from tests.cluster.volumes.objects import claim, mount
+from tests.support.volumes.checker import PROTOCOL
 from tests.vm.qemu import GATEWAY
 from tests.vm.replicated.cluster import Object
 
 RECORDS_FILE = "records"
 
-_PROTOCOL = """
-echo "$NODE"
-while read -r request; do
-  if [ "$request" = list ]; then list_records; echo; echo end; else append_record "$request"; echo "$request"; fi
-done
-"""
 _FILE_RECORDS = f"""
 list_records() {{ [ ! -e /data/{RECORDS_FILE} ] || cat /data/{RECORDS_FILE}; }}
 append_record() {{ echo "$1" | dd of=/data/{RECORDS_FILE} oflag=append conv=notrunc,fsync status=none; }}
@@ -65,7 +60,7 @@ def stateful_set(name: str, pod_spec: Object, storage_class: str, size: str) -> 
 def _writer_container(port: int, functions: str, setup: str = "") -> Object:
     environment = [
         {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
-        {"name": "WRITER", "value": functions + _PROTOCOL},
+        {"name": "WRITER", "value": functions + PROTOCOL},
     ]
     script = f'set -e\ntrap exit TERM\n{setup}\nnc {GATEWAY} {port} -e sh -ec "$WRITER" & wait $!'
     return manifests.container(script, env=environment, volumeMounts=[mount("data", "/data")])

@@ -1,4 +1,4 @@
-"""The server outside the VMs that tells each instance of the writer what to write, and keeps the ledger.
+"""The server outside the hosts that tells each instance of the writer what to write, and keeps the ledger.
 
 The protocol is line-based. An instance connects and sends its node's name. It answers ``list`` with all records on
 its volume, followed by ``end``. It answers a number by repeating it, once the record is appended and synced.
@@ -13,9 +13,15 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import TextIO
 
-from tests.vm.qemu import TIMEOUT_SECONDS
-from tests.vm.replicated.ledger import Instance, Ledger
+from tests.support.volumes.ledger import Instance, Ledger
 
+# The writer's side, in shell.
+PROTOCOL = """
+echo "$NODE"
+while read -r request; do
+  if [ "$request" = list ]; then list_records; echo; echo end; else append_record "$request"; echo "$request"; fi
+done
+"""
 _PAUSE_BETWEEN_RECORDS_SECONDS = 0.5  # a writer without pauses would take the emulated CPU from the worker
 _ENOUGH_RECORDS = 3
 
@@ -26,7 +32,8 @@ class Checker:
     ``connected_at`` and ``first_write_at`` hold the Unix times of these events for each instance.
     """
 
-    def __init__(self, listener: socket.socket) -> None:
+    def __init__(self, listener: socket.socket, wait_seconds: float) -> None:
+        self._wait_seconds = wait_seconds
         self.ledger = Ledger()
         self.connected_at: dict[Instance, float] = {}
         self.first_write_at: dict[Instance, float] = {}
@@ -88,7 +95,7 @@ class Checker:
         assert not self.ledger.violations, "\n".join(self.ledger.violations[:10])
 
     def _wait(self, what: str, holds: Callable[[], bool]) -> None:
-        is_met = self._changed.wait_for(lambda: self.ledger.violations or holds(), TIMEOUT_SECONDS)
+        is_met = self._changed.wait_for(lambda: self.ledger.violations or holds(), self._wait_seconds)
         self.assert_no_violations()
         history = [(instance.node, instance.acknowledged) for instance in self.ledger.instances]
         assert is_met, f"timed out waiting until {what}; records acknowledged by each instance: {history}"
