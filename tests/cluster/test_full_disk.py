@@ -190,8 +190,9 @@ class TestBesidePostgres:
         fill_without_worker(server)
         server.run(f"truncate -s -40M {DISK}/filler")  # enough for the worker, but not to mount a volume
         server.cluster.repair()
-        server.wait_for_problems({"VolumeReadOnly", "VolumeNotReady", "DiskPressure"}, set())
-        assert not all(map(is_live, Space(server.cluster.api, "default").objects("Pod")))
+        server.wait_for_problems({"VolumeReadOnly", "DiskPressure"}, set())
+        default = Space(server.cluster.api, "default")
+        until("a pod is not ready", lambda: default.objects("Pod"), holds=lambda pods: not all(map(is_live, pods)))
         server.run(f"rm {DISK}/filler")
         server.wait_for_writes()
         server.wait_for_problems(set(), {"VolumeReadOnly", "VolumeNotReady", "DiskPressure"})

@@ -112,7 +112,7 @@ def _read_only_volumes(node: Node) -> Iterator[Problem]:
     if condition is not None:
         yield Problem(
             reason="VolumeReadOnly",
-            cause=f"on node {name}, {condition.message}. The node mounts it again as soon as it can",
+            cause=f"{condition.message}. The node mounts it again as soon as it can",
             hurts=f"node {name}",
             remedy="df -h  # then free some space; if there is enough, `dmesg` shows the error",
             severity=FAILURE,
