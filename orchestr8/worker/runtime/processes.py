@@ -126,6 +126,8 @@ class ProcessWatcher:
         if scope.cancel_called:  # ``forget`` was called, possibly just as the process exited
             return
         self._processes.pop(container_id, None)
+        if (oom_watch := self._oom_watches.pop(container_id, None)) is not None:
+            oom_watch.cancel()
         self._ended[container_id].set()
         self._on_end(container_id, "exited")
 
