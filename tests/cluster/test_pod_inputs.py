@@ -16,6 +16,7 @@ from tests.cluster.lab.lab import REGISTRY
 from tests.cluster.lab.registry import BUSYBOX
 from tests.cluster.manifests import FOR_EVER, config_map, container, pod
 from tests.cluster.space import Object, Space, space
+from tests.support.volumes.searches import SKIP_EMPTY_SPACE
 
 MIB = 1024 * 1024
 
@@ -90,7 +91,7 @@ def test_secrets_are_encrypted_on_disk_before_and_after_key_rotation(cluster: Cl
     def files_with_secret() -> dict[str, str]:
         """Return each host's files that contain the Secret's value, in plaintext or base64."""
         state = "/var/lib/orchestr8/master/raft", "/var/lib/orchestr8/worker/assignments"
-        search = ["grep", "-rlE", "hunter2|aHVudGVyMg", *state]
+        search = ["grep", "-rlE", *SKIP_EMPTY_SPACE, "hunter2|aHVudGVyMg", *state]
         return {host.name: host.run(search, check=False).stdout for host in (*cluster.masters, *cluster.workers)}
 
     assert not any(files_with_secret().values())

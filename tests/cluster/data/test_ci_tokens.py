@@ -16,7 +16,8 @@ from tests.support.identity_provider.provider import client, identity_provider
 pytestmark = pytest.mark.slow
 
 GUIDE = (ROOT / "docs/guide/ci.md").read_text()
-TRUST_CI, KUBECONFIG, JOB, CREATE_TOKEN, CONFINE, UNDO = re.findall(r"(?s)```\w+\n(.*?)```", GUIDE)
+SET_UP, KUBECONFIG, JOB, CREATE_TOKEN, UNDO = re.findall(r"(?s)```\w+\n(.*?)```", GUIDE)
+CREATE_NAMESPACE, TRUST_CI = SET_UP.split("\n", 1)
 MAIN = {"sub": "job", "repository_id": "123456", "ref": "refs/heads/main", "event_name": "push"}
 OTHERS = {"repository_id": "7", "ref": "refs/heads/idea", "event_name": "pull_request_target"}
 READ = "orchestr8 exec -n shop deploy/shop -- cat"
@@ -31,7 +32,7 @@ def lab(session_lab_of):
 @pytest.fixture(scope="module")
 def shell(lab):
     (shell := Shell(lab, "shop")).write_application("v1")
-    shell(f"orchestr8 deploy . -n shop --host shop.example.org --volume /data\n{CONFINE}")
+    shell(f"{CREATE_NAMESPACE}\norchestr8 deploy . -n shop --host shop.example.org --volume /data")
     return shell
 
 

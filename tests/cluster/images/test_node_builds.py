@@ -20,6 +20,7 @@ from tests.cluster.lab import images
 from tests.cluster.lab.registry import WEB
 from tests.cluster.space import Space, space
 from tests.support import build_probe
+from tests.support.volumes.searches import SKIP_EMPTY_SPACE
 
 _IMAGES = "/apis/orchestr8.io/v1/loadedimages?labelSelector=orchestr8.io/build"
 _NUMBERS = itertools.count()
@@ -190,7 +191,8 @@ END
     assert slow_transfers(cluster) == slow_before + 1
     assert "STEP 4 (line 5): RUN" in output and "\n****\n" in output and "hunter2" not in output
     assert shop.run("cat deps.lock size") == "left-pad\n8\n"
-    search = "grep -rlsE 'hunter2|aHVudGVyMg|left-pad' /var/lib/orchestr8 /var/lib/containers/storage/orchestr8-build*"
+    places = "/var/lib/orchestr8 /var/lib/containers/storage/orchestr8-build*"
+    search = f"grep -rlsE {' '.join(SKIP_EMPTY_SPACE)} 'hunter2|aHVudGVyMg|left-pad' {places}"
     for host in (cluster.lab[builder_of(output)], *cluster.masters):
         found = host.run(["sh", "-c", f"{search} | xargs -r grep -ohaE 'hunter2|aHVudGVyMg|left-pad' | sort -u"]).stdout
         assert found == ("" if host in cluster.masters else "left-pad\n")

@@ -20,6 +20,7 @@ from tests.cluster.images.helpers import INSECURE, events, fails_with, pod_with_
 from tests.cluster.lab import programs
 from tests.cluster.manifests import pod
 from tests.cluster.space import Space
+from tests.support.volumes.searches import SKIP_EMPTY_SPACE
 
 
 def test_each_pull_failure_is_reported_while_other_pods_start(
@@ -93,7 +94,7 @@ def test_pull_secret_applies_only_to_its_pods_and_is_not_stored_on_disk(
     auth = json.loads(config)["auths"][PLAIN]["auth"]
     traces = (auth, base64.b64encode(config.encode()).decode()[:60], base64.b64encode(auth.encode()).decode())
     places = ("/var/lib/orchestr8", "/var/lib/containers", "/etc/containers", "/run")
-    search = ["grep", "-rlaF", "-D", "skip", *(f"-e{trace}" for trace in traces), *places]
+    search = ["grep", "-rlaF", "-D", "skip", *SKIP_EMPTY_SPACE, *(f"-e{trace}" for trace in traces), *places]
     for worker in cluster.workers:
         assert worker.run(search, check=False).stdout == ""
 

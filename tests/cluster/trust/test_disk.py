@@ -17,11 +17,19 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
 from tests.cluster.strangers import data_directory
 from tests.cluster.trust.attempts import encoded, marker
+from tests.support.volumes.searches import SKIP_EMPTY_SPACE
 
 
 def files_with(directory: Path, *values: str) -> list[str]:
     """Return the files below a directory, except those in ``pki/``, that contain one of the values."""
-    search = ["grep", "-rlF", "--devices=skip", "--exclude-dir=pki", *(f"-e{value}" for value in values)]
+    search = [
+        "grep",
+        "-rlF",
+        "--devices=skip",
+        "--exclude-dir=pki",
+        *SKIP_EMPTY_SPACE,
+        *(f"-e{value}" for value in values),
+    ]
     return subprocess.run([*search, directory], capture_output=True, text=True, check=False).stdout.splitlines()
 
 

@@ -117,7 +117,7 @@ class SwapAttack:
         self.cli("volume", "restore", "victim", "--from", "latest", "--yes")
         script = f"cat /data/leased/second /data/swapped*/second 2>/dev/null; ls -d {self._deepest} | wc -l"
         assert set(self._run(script).split()) == {"own", "1"}
-        assert self.on_node(f"grep -rlI --exclude='*.img' {MARKER} {self.volumes} || true") == ""
+        assert self.on_node(f"grep -rlI {' '.join(SKIP_EMPTY_SPACE)} {MARKER} {self.volumes} || true") == ""
         if with_trash:
             self._start_intruder()
             for each in json.loads(self.cli("volume", "list", "--deleted", "-o", "json"))["items"]:
