@@ -14,6 +14,7 @@ from pathlib import Path
 
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.manifests import pod
+from tests.support.volumes.searches import SKIP_EMPTY_SPACE
 
 MARKER = "only-root-may-read-this"
 _OUTSIDE = "/run/outside-the-volume"
