@@ -34,11 +34,11 @@ def node_in(directory: Path, target: Path) -> BackupNode:
 async def back_up_during_commit(node: BackupNode, path: Path) -> BackupRecord:
     original = VolumeSurvey.changed_files
 
-    def commit_first(survey: VolumeSurvey) -> object:
+    def commit_first(survey: VolumeSurvey, **options: bool) -> object:
         writer = sqlite3.connect(path, isolation_level=None)
         writer.execute(ADD_ROWS)
         writer.close()
-        return original(survey)
+        return original(survey, **options)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(VolumeSurvey, "changed_files", commit_first)
