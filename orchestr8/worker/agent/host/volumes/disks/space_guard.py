@@ -106,10 +106,8 @@ class SpaceGuard:
     async def _cancel_when_busy(self, waiting: trio.CancelScope) -> None:
         """Two system-wide counters stand for all volumes, so an idle node measures none of them."""
         while self._volumes and not waiting.cancel_called:
-            if (
-                sum(abs(new - old) for new, old in zip(self._read_activity(), self._activity, strict=True))
-                > _BUSY_BYTES
-            ):
+            changes = (abs(new - old) for new, old in zip(self._read_activity(), self._activity, strict=True))
+            if sum(changes) > _BUSY_BYTES:
                 waiting.cancel()
             await trio.sleep_until(next_tick(_IDLE_SECONDS))
 
@@ -148,8 +146,10 @@ class SpaceGuard:
         """Return the volumes that could be measured. One whose capacity is changing keeps its last measurement."""
         known = {volume.disk.generation: volume.disk for volume in self._volumes.values()}
         found, measured = {}, []
-        for mount_point in map(Path, kernel.mounted_below(self._directories.root.resolve())):
-            generation = self._directories.root / mount_point.parent.relative_to(self._directories.root.resolve())
+        real_root = self._directories.root.resolve()
+        for target in kernel.mounted_below(real_root):  # includes the directory itself if it has a disk of its own
+            mount_point = self._directories.root / Path(target).relative_to(real_root)
+            generation = mount_point.parent
             with contextlib.suppress(OSError, VolumeFailed), contextlib.ExitStack() as stack:
                 if mount_point.name != "mnt" or not is_disk(generation):
                     continue
@@ -224,9 +224,8 @@ def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, J
     size_bytes, room_bytes = bounds.size_bytes + volume.loan_bytes, host.room_for(int(volume.growth_bytes))
     # A limit that has been lowered below the data stops new writes, but leaves the room to delete files.
     limit_bytes = max(limit_bytes, min(usage.capacity_bytes, usage.used_bytes + _BUSY_BYTES))
-    if (
-        capacity_bytes := allowance.choose_capacity(usage, size_bytes, limit_bytes, room_bytes)
-    ) != usage.capacity_bytes:
+    capacity_bytes = allowance.choose_capacity(usage, size_bytes, limit_bytes, room_bytes)
+    if capacity_bytes != usage.capacity_bytes:
         jobs["capacity"] = functools.partial(thin.set_capacity, volume.disk, capacity_bytes)
     volume.untrimmed_bytes = min(volume.untrimmed_bytes, usage.unused_bytes)
     volume.untrimmable_bytes = min(volume.untrimmable_bytes, usage.unused_bytes)

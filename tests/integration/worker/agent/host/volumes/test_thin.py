@@ -96,6 +96,13 @@ async def test_space_returns_without_discards_and_no_data_goes_with_it(host: Pat
     assert [each.read_bytes() == BLOCK * 16 for each in (await create(start(host))).iterdir()] == [True] * 10
 
 
+async def test_volumes_may_have_a_disk_of_their_own(host: Path, tmp_path: Path) -> None:
+    (volumes := LinuxVolumes(tmp_path / "state", tmp_path / "run", root=host)).prepare()
+    async with guarding(volumes, {"pv": GROWING}):
+        files = await create(volumes)
+        await until(lambda: free(files) > GIB)
+
+
 async def test_limit_is_enforced_when_it_is_raised_and_lowered(host: Path) -> None:
     bounds = {"pv": FIXED}
     async with guarding(volumes := start(host), bounds):
