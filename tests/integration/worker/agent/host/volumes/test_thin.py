@@ -17,6 +17,7 @@ from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker.agent.host.volumes.base import VolumeBounds, VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, loop, space_guard, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.disks import guarding, host_disk, start
 from tests.support.volumes.thin import (
     BLOCK,
