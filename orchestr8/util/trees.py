@@ -32,8 +32,11 @@ def list_tree(directory: Path, *, skip_unreadable: bool = False) -> list[Path]:
     return []
 
 
-def disk_bytes(directory: str | Path, files_max: int | None = _FILES_MAX) -> int:
-    """Return the disk usage of a directory tree, excluding other file systems mounted in it."""
+def disk_bytes(directory: str | Path, files_max: int | None = _FILES_MAX, *, shares_links: bool = False) -> int:
+    """Return the disk usage of a directory tree, excluding other file systems mounted in it.
+
+    With ``shares_links``, each hard link counts for its part of the file, so that several trees add up.
+    """
     blocks = 0
     with contextlib.suppress(OSError), ConfinedDirectory(directory) as tree:
         device = os.fstat(tree.descriptor).st_dev
@@ -42,7 +45,8 @@ def disk_bytes(directory: str | Path, files_max: int | None = _FILES_MAX) -> int
                 status = entry.status()
                 # Each btrfs subvolume has its own device number. A mounted file differs from its directory too.
                 is_inside = status.st_dev == device or status.st_dev == os.fstat(entry.parent).st_dev
-                blocks += status.st_blocks if is_inside else 0
+                links = max(status.st_nlink, 1) if shares_links and not entry.is_directory else 1
+                blocks += status.st_blocks // links if is_inside else 0
     return blocks * BLOCK_BYTES
 
 

@@ -37,7 +37,8 @@ def disk_obstacle(claim: PersistentVolumeClaim, holder: str) -> GrowthObstacle:
     meta = claim.metadata
     return GrowthObstacle(
         f"node {holder} has too little free disk space",
-        f"orchestr8 volume list --deleted  # free space on {holder}, for example with `orchestr8 volume purge`, or run "
+        f"orchestr8 volume list -A  # shows what takes the disk of {holder}: delete files or clones, empty the trash "
+        "with `orchestr8 volume purge`, or run "
         f"`orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE --stop-pods`",
     )
 

@@ -29,6 +29,7 @@ def measure_holders(disk: Path, state: Path, volumes: Path, image_dir: str) -> t
     for path, name in places.items():
         with contextlib.suppress(FileNotFoundError):
             if (status := path.stat()).st_dev == disk.stat().st_dev:
-                sizes[name] += disk_bytes(path, files_max=None) if path.is_dir() else status.st_blocks * BLOCK_BYTES
+                own_bytes = status.st_blocks * BLOCK_BYTES
+                sizes[name] += disk_bytes(path, files_max=None, shares_links=True) if path.is_dir() else own_bytes
     disk = disk.resolve()
     return str(next(each for each in (disk, *disk.parents) if each.is_mount())), sizes

@@ -149,10 +149,14 @@ class FreeSpace(msgspec.Struct, frozen=True):
 
 
 class VolumeBounds(msgspec.Struct, frozen=True):
-    """The size of a thin volume's file system, and how far the node may grow it by itself. Both include metadata."""
+    """The size of a thin volume's file system, and how far the node may grow it by itself. Both include metadata.
+
+    A volume that ``is_expendable`` gives way to the others when the disk runs short.
+    """
 
     size_bytes: int
     limit_bytes: int
+    is_expendable: bool = False
 
 
 class SpacePolicy(msgspec.Struct, frozen=True):

@@ -139,7 +139,7 @@ class TrashDirectory:
 
     def size_bytes(self, entry_id: str) -> int:
         try:
-            return disk_bytes(str(self.generation(entry_id)))
+            return disk_bytes(self.generation(entry_id), shares_links=True)
         except VolumeFailed:  # it was purged or restored meanwhile
             return 0
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from orchestr8.limits import MIB
 
 RUNWAY_BYTES = 512 * MIB  # a volume keeps this much of its free space when other writers take the disk
+COPY_RUNWAY_BYTES, _COPY_MARGIN_BYTES_MAX = 128 * MIB, 2048 * MIB
 _RUNWAY_BYTES_MIN = 24 * MIB  # PostgreSQL needs room for a whole WAL segment
 _AHEAD_BYTES = 8192 * MIB  # lasts the fastest writer several seconds
 _RESERVE_BYTES_MAX, _CRITICAL_BYTES_MAX = 1024 * MIB, 2048 * MIB
@@ -47,11 +48,18 @@ class HostSpace(NamedTuple):
         """Return whether the disk may be full at any moment. That lasts until it has room for the reserve again."""
         return self.available_bytes + self.held_bytes < self.critical_bytes + self.reserve_bytes
 
+    @property
+    def spare_bytes(self) -> int:
+        return self.available_bytes - max(self.kept_bytes, self.critical_bytes + 2 * RUNWAY_BYTES)
+
+    @property
+    def room_for_copies(self) -> int:
+        """Copies stop well before the disk is short, so that production has room to grow after them."""
+        return max(self.spare_bytes - min(self.total_bytes // 8, _COPY_MARGIN_BYTES_MAX), 0)
+
     def room_for(self, growth_bytes: int) -> int:
         """Return how much more a volume may take. The more it has taken recently, the earlier it must stop."""
-        above_critical = self.available_bytes - self.critical_bytes
-        kept_bytes = max(self.kept_bytes, self.critical_bytes + 2 * RUNWAY_BYTES)
-        return max(self.available_bytes - kept_bytes, (above_critical - growth_bytes) // 2, 0)
+        return max(self.spare_bytes, (self.available_bytes - self.critical_bytes - growth_bytes) // 2, 0)
 
 
 class ThinUsage(NamedTuple):
@@ -86,17 +94,18 @@ class ThinUsage(NamedTuple):
         return self.unused_bytes - untrimmable_bytes > max(self.own_bytes // 16, _UNUSED_BYTES_MIN)
 
 
-def choose_capacity(usage: ThinUsage, size_bytes: int, limit_bytes: int, room_bytes: int) -> int:
+def choose_capacity(
+    usage: ThinUsage, size_bytes: int, limit_bytes: int, room_bytes: int, runway_bytes: int = RUNWAY_BYTES
+) -> int:
     """Return the capacity for a volume of this size and limit. Each change is a commit, so small ones are skipped."""
     used_bytes, capacity_bytes = usage.used_bytes, usage.capacity_bytes
     ahead_bytes = max(_AHEAD_BYTES, used_bytes // 2)
-    runway_bytes = min(usage.free_bytes, RUNWAY_BYTES)
     lowest = min(limit_bytes, max(size_bytes, used_bytes + ahead_bytes // 2), used_bytes + room_bytes // 2)
-    highest = min(limit_bytes, used_bytes + max(room_bytes, RUNWAY_BYTES + _UNUSED_BYTES_MIN))
+    highest = min(limit_bytes, used_bytes + max(room_bytes, runway_bytes + _UNUSED_BYTES_MIN))
     if lowest <= capacity_bytes + MIB and capacity_bytes <= highest + MIB:
         return capacity_bytes
     wanted_bytes = max(size_bytes, used_bytes + ahead_bytes)
-    return min(limit_bytes, wanted_bytes, used_bytes + max(room_bytes * 3 // 4, runway_bytes))
+    return min(limit_bytes, wanted_bytes, used_bytes + max(room_bytes * 3 // 4, min(usage.free_bytes, runway_bytes)))
 
 
 def share_reserve(host: HostSpace, is_active: Mapping[str, bool]) -> dict[str, int]:

@@ -56,6 +56,7 @@ class _Volume:
     usage: ThinUsage
     first_capacity_bytes: int
     growth_bytes: float = 0
+    growth_in_shortage_bytes: int = 0
     active_at: float = -math.inf
     loan_bytes: int = 0
     loan_usage_bytes: int = 0
@@ -68,6 +69,7 @@ class _Volume:
     def record(self, usage: ThinUsage, now: float) -> None:
         added_bytes = usage.used_bytes - self.usage.used_bytes
         self.growth_bytes, self.usage = max(self.growth_bytes + added_bytes, 0), usage
+        self.growth_in_shortage_bytes = max(self.growth_in_shortage_bytes + added_bytes, 0)
         if abs(added_bytes) >= MIB // 4:
             self.active_at = now
 
@@ -125,17 +127,21 @@ class SpaceGuard:
         measured = self._measure_volumes(now)
         host = self._measure_host(policy)
         self._keep_reserve(host)
-        if host.available_bytes > host.kept_bytes:
+        if host.spare_bytes > 0:
             for volume in self._volumes.values():
+                volume.growth_in_shortage_bytes = 0
                 volume.growth_bytes *= 0.5 ** ((now - self._reviewed_at) / _GROWTH_HALF_LIFE_SECONDS)
         self._reviewed_at, jobs = now, list[Job]()
         active = {name: now - each.active_at < _ACTIVE_SECONDS for name, each in self._volumes.items()}
         runways = allowance.share_reserve(host, active) if host.is_critical else {}
+        responsible = max(self._volumes.values(), key=lambda each: each.growth_bytes, default=None)
         for name in sorted(measured, key=lambda name: not active[name]):
             volume = self._volumes[name]
             bounds = self._bounds_of(volume, policy.bounds)
-            wanted = _plan_critical(volume, runways[name]) if runways else _plan(volume, bounds, host)
-            space.set_terms(volume.disk, bounds.limit_bytes, volume.runway_bytes or allowance.RUNWAY_BYTES)
+            growth_bytes = int(volume.growth_bytes if volume is responsible else volume.growth_in_shortage_bytes)
+            room_bytes = host.room_for_copies if bounds.is_expendable else host.room_for(growth_bytes)
+            wanted = _plan_critical(volume, runways[name]) if runways else _plan(volume, bounds, room_bytes)
+            space.set_terms(volume.disk, bounds.limit_bytes, volume.runway_bytes or _runway_of(bounds))
             for kind, work in wanted.items():
                 if volume.not_before.get(kind, 0) <= now:
                     volume.not_before[kind] = math.inf
@@ -212,7 +218,11 @@ def _first_seen(disk: VolumeDisk, usage: ThinUsage) -> _Volume:
     return _Volume(disk, usage, size_bytes, growth_bytes=usage.used_bytes if is_full else 0)
 
 
-def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, Job]:
+def _runway_of(bounds: VolumeBounds) -> int:
+    return allowance.COPY_RUNWAY_BYTES if bounds.is_expendable else allowance.RUNWAY_BYTES
+
+
+def _plan(volume: _Volume, bounds: VolumeBounds, room_bytes: int) -> dict[str, Job]:
     usage, jobs = volume.usage, dict[str, Job]()
     volume.runway_bytes, volume.is_secure = 0, False
     if 2 * usage.used_bytes < bounds.limit_bytes:
@@ -221,10 +231,10 @@ def _plan(volume: _Volume, bounds: VolumeBounds, host: HostSpace) -> dict[str, J
         jobs["loan"] = functools.partial(_measure_loan, volume, bounds)
     is_loan_unknown = "loan" in jobs and not volume.loan_usage_bytes
     limit_bytes = max(bounds.limit_bytes + volume.loan_bytes, usage.capacity_bytes if is_loan_unknown else 0)
-    size_bytes, room_bytes = bounds.size_bytes + volume.loan_bytes, host.room_for(int(volume.growth_bytes))
+    size_bytes = bounds.size_bytes + volume.loan_bytes
     # A limit that has been lowered below the data stops new writes, but leaves the room to delete files.
     limit_bytes = max(limit_bytes, min(usage.capacity_bytes, usage.used_bytes + _BUSY_BYTES))
-    capacity_bytes = allowance.choose_capacity(usage, size_bytes, limit_bytes, room_bytes)
+    capacity_bytes = allowance.choose_capacity(usage, size_bytes, limit_bytes, room_bytes, _runway_of(bounds))
     if capacity_bytes != usage.capacity_bytes:
         jobs["capacity"] = functools.partial(thin.set_capacity, volume.disk, capacity_bytes)
     volume.untrimmed_bytes = min(volume.untrimmed_bytes, usage.unused_bytes)

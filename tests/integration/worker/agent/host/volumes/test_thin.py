@@ -147,6 +147,18 @@ async def test_writer_that_fills_the_disk_is_stopped_and_its_neighbour_is_not(ho
         await until(lambda: free(host) > 3 * GIB and free(hog) > 512 * MIB)
 
 
+async def test_copies_stop_while_production_can_still_grow(host: Path) -> None:
+    copy = VolumeBounds(GROWING.size_bytes, GROWING.limit_bytes, is_expendable=True)
+    async with guarding(volumes := start(host), {"pv": GROWING, "first": copy, "second": copy}):
+        files, *copies = [await create(volumes, name) for name in ("pv", "first", "second")]
+        assert await write(files / "loaded", 300) == 300
+        for each in copies:
+            await until(lambda each=each: free(each) < GIB + 900 * MIB)
+            while await write(each / "junk", 5000):
+                pass
+        assert await write(files / "updated", 600) == 600
+
+
 async def test_space_that_a_pod_preallocates_counts_as_taken(host: Path) -> None:
     async with guarding(volumes := start(host), {"pv": GROWING}, kept_bytes=2 * GIB):
         files = await create(volumes)

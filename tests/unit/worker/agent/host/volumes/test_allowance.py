@@ -19,6 +19,10 @@ def test_the_volume_that_has_taken_the_disk_stops_before_its_neighbours():
     assert host(2).room_for(0) == 0
 
 
+def test_copies_stop_before_any_other_volume():
+    assert (host(30).room_for_copies, host(9).room_for_copies, host(9).room_for(20 * GIB)) == (21 * GIB, 0, 2 * GIB)
+
+
 def test_the_disk_stays_critical_until_it_has_room_for_the_reserve():
     assert [host(2.1).is_critical, host(1.9).is_critical] == [False, True]
     assert [host(2.9, held_gib=0).is_critical, host(3.1, held_gib=0).is_critical] == [True, False]
