@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import uuid
 from collections.abc import Sequence
+from contextlib import suppress
 from shlex import quote
 
 import msgspec
@@ -28,10 +29,11 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.applications.clone import SKIP, is_skipped
-from orchestr8.applications.databases.objects import Database
+from orchestr8.applications.databases.engines import ENGINES, POSTGRES
+from orchestr8.applications.databases.objects import CONTAINER, ENGINE_LABEL, Database
 from orchestr8.applications.databases.upgrade import serving
 from orchestr8.applications.objects import Document
-from orchestr8.errors import Unavailable
+from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.clones.removal import SYSTEM_USER
@@ -41,6 +43,8 @@ from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.policy.host_directories import access_problem
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.storage.access.csi_access import current_user
+from orchestr8.master.storage.backups.hook import audit_exec, run_silently
 from orchestr8.master.storage.provisioning.bindings import bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import choose_node, placed_on, provision_local_volume
 from orchestr8.master.storage.recovery.history import database_claims, database_on, read_history
@@ -51,7 +55,7 @@ from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.store.view import View
 
 _BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"  # so that an export omits the volume's name
-_FAILING_SECONDS = 60.0
+_FAILING_SECONDS = _CHECKPOINT_SECONDS = 60.0
 
 
 async def with_earlier_versions(session: CloneSession, documents: list[Document], at: dt.datetime) -> list[Document]:
@@ -99,6 +103,8 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
 async def copy_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
     """Return once every claim has its data. It can be repeated until the first pod starts."""
     check_volumes(session, claims)
+    for claim in () if session.parameters.from_backup else claims:
+        await _checkpoint(session, claim)
     filled, node = [], None
     for claim in claims:
         if (original := _original(session, claim)) is None:
@@ -111,6 +117,18 @@ async def copy_volumes(session: CloneSession, claims: Sequence[Document]) -> Non
         await _wait_until_bound(session, name)
         if session.parameters.from_backup:
             await _restore(session, name)
+
+
+async def _checkpoint(session: CloneSession, claim: Document) -> None:
+    """Have PostgreSQL write its tables. Each copy would otherwise replay its WAL, and so rewrite the shared data."""
+    source = session.view.get(PersistentVolumeClaim, session.source, claim["metadata"]["name"])
+    if source is None or source.metadata.labels.get(ENGINE_LABEL) != POSTGRES or is_skipped(claim):
+        return
+    if (pod := current_user(session.view, source)) is not None and pod.is_ready:
+        audit_exec(session.deps, session.run.requester.user, pod, f"clones/{session.copy}")
+        command = ("sh", "-ec", ENGINES[POSTGRES].admin_client, "sh", "-Xc", "checkpoint")
+        with trio.move_on_after(_CHECKPOINT_SECONDS), suppress(Orchestr8Error):  # the copy is right without it
+            await run_silently(session.deps, pod, CONTAINER, command)
 
 
 def _original(session: CloneSession, claim: Document) -> PersistentVolume | None:

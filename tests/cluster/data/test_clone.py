@@ -70,7 +70,9 @@ def test_copies_have_the_data_and_cannot_touch_production(cluster, space, produc
     here.run("rollout", "status", "deploy/shop")
     here.run("source", "sync", "shop")
     assert here.shell("-Atc", "select count(*) from migrations") == "2"
+    checkpoints = here.run("logs", "deploy/db").count("force wait")
     _check_clone(cluster, space, here)
+    assert here.run("logs", "deploy/db").count("force wait") > checkpoints, "a copy would replay production's WAL"
     _check_clone_from_backup(cluster, space, here, request)
     _check_preview(cluster, space, here, repository, webhook)
     assert _notes(here) == "a,b" and _page(cluster, _HOST) == "main"

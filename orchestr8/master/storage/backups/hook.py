@@ -59,15 +59,11 @@ async def run_command(
     deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod, container: str, policy: BackupPolicy
 ) -> None:
     """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
-    params = ExecParams(uid=pod.metadata.uid, container=container, command=policy.command, stdout=False, stderr=False)
     subject = f"the backup command in pod {pod.metadata.name}, container {container},"
     audit_exec(deps, BACKUP_USER, pod, f"volumes/{claim.metadata.namespace}/{claim.metadata.name}/backups")
-    message = ProcessOutput()
-    with trio.move_on_after(_COMMAND_SECONDS) as timeout, suppress(trio.EndOfChannel):
-        async with POD_EXEC.open_on(deps.sessions, pod.spec.node_name or "", params) as stream:
-            while (message := await stream.receive()).channel:
-                pass
-    code = message.exit_code
+    code = None
+    with trio.move_on_after(_COMMAND_SECONDS) as timeout:
+        code = await run_silently(deps, pod, container, policy.command)
     if code is None:
         why = "did not finish within an hour" if timeout.cancelled_caught else "could not start or was interrupted"
         raise Unavailable(f"{subject} {why}: check the pod and the claim's annotation {COMMAND}")
@@ -77,6 +73,17 @@ async def run_command(
             f"{COMMAND} with `orchestr8 exec {quote(pod.metadata.name)} -n {pod.metadata.namespace} -c "
             f"{quote(container)} -- ...`"
         )
+
+
+async def run_silently(deps: FeatureDeps, pod: Pod, container: str, command: tuple[str, ...]) -> int | None:
+    """Return the command's exit code, or None if it could not start or was interrupted."""
+    params = ExecParams(uid=pod.metadata.uid, container=container, command=command, stdout=False, stderr=False)
+    message = ProcessOutput()
+    with suppress(trio.EndOfChannel):
+        async with POD_EXEC.open_on(deps.sessions, pod.spec.node_name or "", params) as stream:
+            while (message := await stream.receive()).channel:
+                pass
+    return message.exit_code
 
 
 def audit_exec(deps: FeatureDeps, user: str, pod: Pod, route: str) -> None:
