@@ -10,6 +10,7 @@ import trio
 from msgspec.structs import replace
 
 from orchestr8.api.operation import RESULT
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import HostChange, ingress_hosts, removes_host
 from orchestr8.applications.objects import Document
@@ -20,7 +21,7 @@ from orchestr8.master.applications.state import ReleaseContext, ReleaseStep
 from orchestr8.master.ingress.outages import end_outage
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.status.problems.cluster import pod_problem
-from orchestr8.problems import CrashLog, Problem
+from orchestr8.problems import CrashLog
 from orchestr8.util.async_programs import in_background
 from orchestr8.util.log_excerpt import EXCERPT_LINES
 
@@ -118,20 +119,28 @@ class PrintAddress(ReleaseStep):
 @asynccontextmanager
 async def _failing_on_crash(release: ReleaseContext) -> AsyncIterator[None]:
     """The proxies hold requests while no pod is ready, so the check would notice a crash only after a minute."""
-    session, state, crashes = release.session, release.state, list[Problem]()
+    session, state, crashes = release.session, release.state, list[tuple[str, CrashLog]]()
+
+    def new_pods() -> Sequence[Pod]:
+        view = session.view
+        main = find_workload(view, session.namespace, state.main_key) if state.main_key in state.restarted else None
+        return newest_pods(view, main) if main else []
+
+    restarts = {pod.metadata.uid: _count_restarts(pod) for pod in new_pods()}
 
     def is_waiting() -> bool:
         """Record a crash. Return whether the new pods exist, but none is ready."""
-        view = session.view
-        main = find_workload(view, session.namespace, state.main_key) if state.main_key in state.restarted else None
-        pods = newest_pods(view, main) if main else []
-        if not pods or any(each.is_ready for each in pods):
-            return False
-        problem = pod_problem(view, pods[0], session.deps.clock.now())
-        if problem and problem.log:
-            crashes.append(problem)
+        pods = new_pods()
+        is_ready = not pods or any(each.is_ready for each in pods)
+        if not is_ready and (problem := pod_problem(session.view, pods[0], session.deps.clock.now())) and problem.log:
+            crashes.append((problem.cause, problem.log))
+        elif pods and all(_count_restarts(each) > restarts.get(each.metadata.uid, 0) for each in pods):
+            # The first restart is immediate, so the pod may be ready again between two looks.
+            container = max(pods[0].status.container_statuses, key=lambda each: each.restart_count).name
+            crashes.append(("it was restarted", CrashLog(pods[0].metadata.name, container, previous=True)))
+        if crashes:
             scope.cancel()
-        return True
+        return not is_ready
 
     async def watch() -> None:
         while True:
@@ -145,12 +154,15 @@ async def _failing_on_crash(release: ReleaseContext) -> AsyncIterator[None]:
         deadline = trio.current_time() + _CRASH_REPORT_SECONDS
         while is_waiting() and trio.current_time() < deadline:
             await session.pause(f"{state.main} is no longer ready", _CRASH_POLL_SECONDS)
-    for crash in crashes:
-        if log := crash.log:
-            title = f"Last log lines of {log.pod}:"
-            if not await session.print_log(log, title, EXCERPT_LINES):  # the first restart is immediate
-                await session.print_log(CrashLog(log.pod, log.container, previous=True), title, EXCERPT_LINES)
-        raise OperationFailed(f"{state.main} has crashed after it became ready: {crash.cause}")
+    for cause, log in crashes:
+        title = f"Last log lines of {log.pod}:"
+        if not await session.print_log(log, title, EXCERPT_LINES):  # the first restart is immediate
+            await session.print_log(CrashLog(log.pod, log.container, previous=True), title, EXCERPT_LINES)
+        raise OperationFailed(f"{state.main} has crashed after it became ready: {cause}")
+
+
+def _count_restarts(pod: Pod) -> int:
+    return sum(each.restart_count for each in pod.status.container_statuses)
 
 
 def _is_scaled_to_zero(release: ReleaseContext) -> bool:
