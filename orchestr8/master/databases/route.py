@@ -32,6 +32,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
+from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.recovery.history import database_claims, read_history
 from orchestr8.master.storage.restore_points.claims import (
@@ -59,7 +60,12 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
                 if target and each.namespace == namespace and (archive := status_in(target, each.volume).archive)
             }
             backups = {"hasBackupTarget": target is not None, "isTargetUnreachable": read_outage(view) is not None}
-            return json_response({"engines": engines, "archives": archives, **backups})
+            offline = [
+                each.claim
+                for each in claimed_volumes(view).values()
+                if each.namespace == namespace and not ((node := node_serving(view, each.volume)) and node.is_ready)
+            ]
+            return json_response({"engines": engines, "archives": archives, "offlineClaims": offline, **backups})
         case "POST", [namespace, name, "upgrade"]:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()

@@ -101,7 +101,8 @@ def restorable_times(cluster: Cluster, namespace: str) -> dict[str, str]:
             if response.get("isTargetUnreachable"):
                 described[claim] = "nothing, while the backup target is unreachable"
             elif archive.get("epoch") and (ranges := archive.get("ranges")):
-                end = format_time(archive["lateSince"]) if "lateSince" in archive else "now"
+                end = "just before its host went down" if claim in response.get("offlineClaims", ()) else "now"
+                end = format_time(archive["lateSince"]) if "lateSince" in archive else end
                 described[claim] = f"{format_time(ranges[0][0])} to {end}{', with gaps' if ranges[1:] else ''}"
             elif archive.get("epoch"):
                 described[claim] = "known after the next backup"
