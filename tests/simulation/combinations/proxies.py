@@ -120,6 +120,8 @@ class Proxies:
         namespace, _, service = backend.service.partition("/")
         counts = [1, int(outcome != OK), 1, *[0] * (site_traffic.COLUMNS - 3)]
         line = f"{self._world.clock.now().timestamp():.0f} {namespace}/{host}/{service} {' '.join(map(str, counts))}\n"
+        if namespace_uid := dict(self._served_routes(proxy).namespace_uids).get(namespace):
+            line = f"# {namespace_uid}\n{line}"
         files, uid = proxy.worker.host.volumes.appended, proxy.sandbox.pod_uid
         files[uid] = files.get(uid, b"") + line.encode()
 
