@@ -37,7 +37,7 @@ def disk_obstacle(claim: PersistentVolumeClaim, holder: str) -> GrowthObstacle:
     meta = claim.metadata
     return GrowthObstacle(
         f"node {holder} has too little free disk space",
-        f"orchestr8 volume list -A  # shows what takes the disk of {holder}: delete files or clones, empty the trash "
+        f"orchestr8 volume list -A  # then free space on {holder}: delete files or clones, empty the trash "
         "with `orchestr8 volume purge`, or run "
         f"`orchestr8 volume move {quote(meta.name)} -n {meta.namespace} --to NODE --stop-pods`",
     )
