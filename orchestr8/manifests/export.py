@@ -36,7 +36,7 @@ _SYSTEM_OBJECTS = {
         *(f"orchestr8:applications-{role}" for role in ("edit", "view")),
         *(f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")),
         *(f"orchestr8:operations-{role}" for role in ("admin", "view")),
-        *(f"orchestr8:volume-snapshots-{role}" for role in ("edit", "view")),
+        *(f"orchestr8:volume-snapshots-{role}" for role in ("edit", "view", "viewer")),
     },
     "ConfigMap": {"kube-system/extension-apiserver-authentication"},
     "Endpoints": {"default/kubernetes", "kube-system/kube-dns"},
