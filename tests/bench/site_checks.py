@@ -18,6 +18,7 @@ from tests.support.cluster.one_host import Shell, one_host
 
 _TARGET_PERCENT = 1.0
 _APPLICATIONS, _HOSTS = 10, 10
+_DAEMON, _PROXY = "the master and the worker", "the proxy"
 _SETTLE_SECONDS = 90  # for Podman's service and replaced proxies to exit
 
 
@@ -29,12 +30,20 @@ def _daemons(lab: Lab) -> list[int]:
     return list(filter(is_daemon, (int(each.name) for each in Path("/proc").glob("[0-9]*"))))
 
 
-def _cpu_percent(lab: Lab, minutes: int) -> float:
+def _cpu_percent(lab: Lab, minutes: int) -> dict[str, float]:
+    """Return the share of each program. The master and the worker are one process."""
     time.sleep(_SETTLE_SECONDS)
-    pids = _daemons(lab)
-    before = sum(map(machine.own_cpu_seconds, pids))
+    before = {pid: machine.own_cpu_seconds(pid) for pid in _daemons(lab)}
     time.sleep(60 * minutes)
-    return 100 * (sum(map(machine.own_cpu_seconds, pids)) - before) / (60 * minutes)
+    shares = dict.fromkeys((_DAEMON, _PROXY), 0.0)
+    for pid, seconds in before.items():
+        program = _PROXY if Path(machine.command_line(pid)[0]).name == "haproxy" else _DAEMON
+        shares[program] += 100 * (machine.own_cpu_seconds(pid) - seconds) / (60 * minutes)
+    return shares
+
+
+def _figure(name: str, before: float, after: float, target: float | None = None) -> Figure:
+    return Figure(name, "%", [after - before], target, beside=[Series("one site", [before]), Series("all", [after])])
 
 
 def measure(minutes: int) -> list[Figure]:
@@ -55,11 +64,9 @@ def measure(minutes: int) -> list[Figure]:
         shell("orchestr8 wait app --all --for condition=Ready --timeout 1s")
         checks = [len(shell(f"orchestr8 exec app/{name} -- cat /tmp/requests")) for name in names]
         assert min(checks) >= _HOSTS * (minutes + 1), f"the sites were not checked every minute: {checks}"
-    name, beside = (
-        f"checks of {_APPLICATIONS * _HOSTS} sites, CPU",
-        [Series("one site", [before]), Series("all", [after])],
-    )
-    return [Figure(name, "%", [after - before], _TARGET_PERCENT, beside=beside)]
+    name = f"checks of {_APPLICATIONS * _HOSTS} sites, CPU"
+    total = _figure(name, sum(before.values()), sum(after.values()), _TARGET_PERCENT)
+    return [total, *(_figure(f"{name} of {program}", before[program], after[program]) for program in before)]
 
 
 def main() -> None:

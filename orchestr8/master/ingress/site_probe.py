@@ -9,7 +9,7 @@ import datetime as dt
 import re
 import ssl
 from collections.abc import Callable
-from functools import cache, partial
+from functools import lru_cache, partial
 from urllib.parse import urlsplit
 
 import trio
@@ -26,6 +26,7 @@ from orchestr8.master.apiserver.pod_connections import PodStream
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import controller
 from orchestr8.master.ingress.host_route import host_report
+from orchestr8.master.ingress.probe_tls import ProbeTls
 from orchestr8.master.ingress.proxy.pods import node_proxies, proxies
 from orchestr8.master.ingress.routes.check_token import check_token
 from orchestr8.master.state.cluster_settings import cluster_settings
@@ -39,6 +40,7 @@ from orchestr8.util.addresses import parse_address, parse_network
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _STATUS_BYTES = len("HTTP/1.1 200")
 _PROXIES_TRIED = 3
+_CERTIFICATES_CACHED = 1024
 _DEFAULT_PORTS = {"http": HTTP_PORT, "https": HTTPS_PORT}
 
 
@@ -97,17 +99,11 @@ def _certificate_problem(host: str, now: dt.datetime, presented: bytes) -> str:
     return "" if not_before <= now <= not_after else site_check.EXPIRED_CERTIFICATE
 
 
+@lru_cache(maxsize=_CERTIFICATES_CACHED)
 def _read_certificate(der: bytes) -> tuple[tuple[str, ...], dt.datetime, dt.datetime]:
     pem = ssl.DER_cert_to_PEM_cert(der)
     certificate = certificate_from_pem(pem.encode())
     return host_names(pem), certificate.not_valid_before_utc, certificate.not_valid_after_utc
-
-
-@cache
-def _client_context() -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
 
 
 async def _request(
@@ -122,12 +118,11 @@ async def _request(
             async with POD_PORT_FORWARD.open_on(deps.sessions, proxy.spec.node_name or "", params) as tunnel:
                 if _expects_proxy_header(deps, proxy.status.pod_ip or "127.0.0.1"):
                     await tunnel.send(b"PROXY UNKNOWN\r\n")
-                stream: trio.abc.Stream = PodStream(tunnel)
-                if url.scheme == "https":
+                plain = PodStream(tunnel)
+                stream = ProbeTls(plain, url.hostname) if url.scheme == "https" else plain
+                if isinstance(stream, ProbeTls):
                     on_timeout, on_close = site_check.NO_HANDSHAKE, site_check.NO_CERTIFICATE
-                    stream = secured = trio.SSLStream(stream, _client_context(), server_hostname=url.hostname)
-                    await secured.do_handshake()
-                    if problem := verify(secured.getpeercert(binary_form=True) or b""):
+                    if problem := verify(await stream.handshake()):
                         return problem
                 on_timeout, on_close = site_check.NO_RESPONSE, site_check.CLOSED
                 await stream.send_all(_request_head(deps.store.view(), url.netloc))
@@ -135,8 +130,8 @@ async def _request(
                     response += data
     except trio.TooSlowError:
         return on_timeout
-    except (Orchestr8Error, trio.BrokenResourceError) as error:
-        if "CERTIFICATE_REQUIRED" in str(error.__cause__):
+    except (Orchestr8Error, trio.BrokenResourceError, ssl.SSLError) as error:
+        if "CERTIFICATE_REQUIRED" in str(error):
             return site_check.NEEDS_CLIENT_CERTIFICATE
         if "inside the pod" in str(error):
             return site_check.REFUSES
@@ -147,7 +142,8 @@ async def _request(
 
 def _request_head(view: View, host: str) -> bytes:
     """The token tells the proxy that this is no visitor. The proxy removes it, so applications see the user agent."""
-    headers = f"Host: {host}\r\nUser-Agent: orchestr8\r\n{CHECK_HEADER}: {check_token(view)}\r\n"
+    token = view.derived(frozenset({"Secret"}), check_token)
+    headers = f"Host: {host}\r\nUser-Agent: orchestr8\r\n{CHECK_HEADER}: {token}\r\n"
     return f"GET / HTTP/1.1\r\n{headers}\r\n".encode()
 
 

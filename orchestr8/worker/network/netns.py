@@ -10,6 +10,7 @@ import contextlib
 import ctypes
 import os
 import socket
+from pathlib import Path
 
 import trio
 
@@ -29,7 +30,10 @@ async def dial(netns: str, port: int, address: str = "") -> trio.SocketStream:
     reason = ""
     for family, host in targets:
         try:
-            sock = await trio.to_thread.run_sync(create_socket, netns, family, socket.SOCK_STREAM)
+            if _is_own(netns):  # a proxy, to which every check of a site connects
+                sock = socket.socket(family, socket.SOCK_STREAM)
+            else:
+                sock = await trio.to_thread.run_sync(create_socket, netns, family, socket.SOCK_STREAM)
         except OSError as error:
             if family == socket.AF_INET6 and reason:
                 break  # this kernel has no IPv6
@@ -39,6 +43,11 @@ async def dial(netns: str, port: int, address: str = "") -> trio.SocketStream:
         except (OSError, trio.TooSlowError) as error:
             reason = reason or getattr(error, "strerror", None) or f"timed out after {_CONNECT_SECONDS} s"
     raise PodPortRefused(f"connect to {address or 'localhost'}:{port} inside the pod: {reason}")
+
+
+def _is_own(netns: str) -> bool:
+    """Both paths name kernel objects, so this waits for no disk."""
+    return Path(netns).samefile(OWN_NETNS)
 
 
 async def _connect(sock: trio.socket.SocketType, address: str, port: int) -> trio.SocketStream:

@@ -9,9 +9,16 @@ local FILE_BYTES_MAX = 1024 * 1024 -- while no worker takes the file, counts wai
 local LOG_DELAY_MILLISECONDS = 50 -- for the log line of a request that has just been counted
 local REQUESTS, ERRORS, FIRST_BUCKET = 1, 2, 3
 local has_drained = false -- the process is stopping, and has no requests left
-local report_seconds = 2 + backend_count // 200 -- a report reads every backend, so many make it rarer
+local report_seconds = 2 + backend_count // 200 -- a report can read every backend, so many make it rarer
+local FULL_REPORT_SECONDS = 60 -- finds the requests whose log lines were lost
 
 local seen, pending = {}, {}
+
+-- Reading a backend's counters is slow, so a report reads only those that the request log has named.
+local reports_left = {} -- by backend
+local function mark_active(backend, reports)
+    reports_left[backend] = math.max(reports_left[backend] or 0, reports)
+end
 
 -- request_log.lua also calls this, because HAProxy's counters include the masters' checks, and have no timeouts.
 local function adjust_count(site, column, change)
@@ -28,11 +35,16 @@ local function add(site, column, counter, value, weight)
     end
 end
 
-local function collect()
-    for name, site in pairs(sites) do
+local function collect(is_full)
+    local active = reports_left
+    reports_left = {}
+    for name in pairs(is_full and sites or active) do
+        if (active[name] or 0) > 1 then
+            mark_active(name, active[name] - 1)
+        end
         local stats = core.backends[name]:get_stats()
-        add(site, REQUESTS, name, stats.req_tot, 1)
-        add(site, ERRORS, name .. "/errors", stats.hrsp_5xx, 1)
+        add(sites[name], REQUESTS, name, stats.req_tot, 1)
+        add(sites[name], ERRORS, name .. "/errors", stats.hrsp_5xx, 1)
     end
     for key, entry in pairs(core.backends[TABLE].stktable:dump()) do
         local name, bucket, weight = key:match("^(.*)/(%d+)/(%d+)$")
@@ -99,21 +111,21 @@ local function write_counts()
     report_pages()
 end
 
-local function report()
-    collect()
+local function report(is_full)
+    collect(is_full)
     core.msleep(LOG_DELAY_MILLISECONDS)
     write_counts()
 end
 
 before_exit(function()
-    collect()
+    collect(true)
     write_counts()
 end)
 
 -- The session keeps a stopping process alive until it has reported its last requests.
 core.register_task(function()
     local socket = open_session("prompt")
-    local opened_at, reported_at = os.time(), os.time()
+    local opened_at, reported_at, full_at = os.time(), os.time(), os.time()
     repeat
         core.msleep(LOOK_MILLISECONDS)
         local info = core.get_info()
@@ -125,7 +137,9 @@ core.register_task(function()
         end
         if has_drained or math.abs(os.time() - reported_at) >= report_seconds then
             reported_at = os.time()
-            local is_reported, why = pcall(report)
+            local is_full = has_drained or math.abs(reported_at - full_at) >= FULL_REPORT_SECONDS
+            full_at = is_full and reported_at or full_at
+            local is_reported, why = pcall(report, is_full)
             if not is_reported then
                 core.Warning("cannot count requests: " .. tostring(why))
             end

@@ -8,6 +8,7 @@ do
     local LOG_BYTES_MAX = 4 * 1024 * 1024
     local METHOD_CHARS, PATH_CHARS = 20, 200
     local TIMEOUT_MILLISECONDS = 4000 -- a client that leaves sooner has probably just moved on
+    local REPORTS_AFTER_REQUEST = 3 -- outlasts the sampling, which can leave out the last requests of a flood
     local CLIENT_LEFT, BAD_GATEWAY = 499, 502
     local END_MARK = "end of the request log"
     -- An RFC 5424 header comes first. A line of no_replay.lua has "- " in place of the structured data.
@@ -59,6 +60,9 @@ do
         status, duration = tonumber(status) or 0, math.max(tonumber(duration) or 0, 0)
         local has_response = tonumber(kind) ~= nil
         local has_left = not has_response and state:sub(1, 1) == "C"
+        if site then
+            mark_active(backend, is_check == "1" and 1 or REPORTS_AFTER_REQUEST)
+        end
         if site and is_check == "1" then
             adjust_count(site, REQUESTS, -1)
             adjust_count(site, ERRORS, status // 100 == 5 and -1 or 0)

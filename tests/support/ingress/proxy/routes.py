@@ -22,8 +22,8 @@ AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
 TRUST = AUTHORITY.certificate_pem.decode()
 
 
-def certificate(name: str, *hosts: str, authority=AUTHORITY) -> Certificate:
-    key = ca.new_key()
+def certificate(name: str, *hosts: str, authority=AUTHORITY, key=None) -> Certificate:
+    key = key or ca.new_key()
     subject = certificates.CertificateSubject(name, "", serves=True, addresses=hosts or (name,))
     chain = certificates.issue(authority, key.public_key(), subject, dt.datetime.now(dt.UTC))
     return Certificate(secret=f"shop/{name}", chain=chain.decode(), key=ca.key_to_pem(key).decode())

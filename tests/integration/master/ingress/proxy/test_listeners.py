@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import datetime as dt
+import ssl
 
 import pytest
+import trio
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from orchestr8.master.ingress.probe_tls import ProbeTls
 from orchestr8.master.ingress.routes.model import ClientCertificates, Routes
 from orchestr8.pki import ca
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, shown, to
@@ -69,6 +73,29 @@ def test_client_certificate_check_cannot_be_bypassed_with_another_server_name(pr
             status("inner.com", "inner.com", client)
     assert [status("inner.com", name, stranger) for name in ("x.com", "", "theirs.com")] == [421] * 3
     assert [status("strict.com", name) for name in ("strict.com", "x.com", "")] == [200, 421, 200]
+
+
+def test_the_check_of_a_site_works_with_each_kind_of_key_and_learns_why_it_is_refused(proxy, echoes):
+    async def check(host):
+        async with await trio.open_tcp_stream(proxy.address, HTTPS) as plain:
+            presented = await (tls := ProbeTls(plain, host)).handshake()
+            await tls.send_all(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+            return ssl.DER_cert_to_PEM_cert(presented), (await tls.receive_some())[:12]
+
+    a, clients = echoes.start("a"), ClientCertificates(authorities=TRUST)
+    keys = {
+        "p256.com": ca.new_key(),
+        "p384.com": ec.generate_private_key(ec.SECP384R1()),
+        "rsa.com": rsa.generate_private_key(65_537, 2048),
+    }
+    served = {host: certificate(host, key=key) for host, key in keys.items()}
+    guarded = secure(a, "inner.com", certificate("inner.com"), client_certificates=clients)
+    proxy.serve(Routes(listeners=(*(secure(a, host, each) for host, each in served.items()), guarded)))
+    for host, each in served.items():
+        assert trio.run(check, host) == (each.chain, b"HTTP/1.1 200")
+    for host, reason in (("inner.com", "CERTIFICATE_REQUIRED"), ("unknown.com", "UNRECOGNIZED_NAME")):
+        with pytest.raises(ssl.SSLError, match=reason):
+            trio.run(check, host)
 
 
 def test_acme_challenge_is_served_without_any_rules(proxy):
