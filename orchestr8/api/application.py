@@ -221,8 +221,8 @@ class ApplicationStatus(_Fields, frozen=True):
     ``data`` says whether there is any data and how much of it is backed up, and ``unprotected`` describes the rest.
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
-    ``active_options`` apply instead of the spec's, which belong to an edit that has not succeeded. ``pending_options``
-    replace them if the running release of an edit succeeds.
+    ``active_options`` apply instead of the spec's, which belong to an edit or a deploy that has not succeeded.
+    ``pending_options`` replace them if the running release succeeds.
     ``known_databases`` includes those that were deleted while the workloads use them.
     ``updater`` is the encrypted user as whom new digests are released.
     ``released_versions`` has digests of the images that releases have given each workload, newest first.

@@ -132,9 +132,12 @@ def record_step(
         app = Application.of(with_metadata(app.obj, annotations=annotations))
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
     status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
-    status = replace(status, active_options=None, pending_options=None)
     status = status if seen.workloads else replace(status, version="")
     spec = synchronized(app.spec, with_options(spec, request))
+    # No undo takes these options back, so they apply only once the release has succeeded.
+    active, own = SpecOnlyOptions.of(seen.spec), SpecOnlyOptions.of(spec)
+    status = replace(status, active_options=None, pending_options=None)
+    status = status if own == active else replace(status, active_options=active, pending_options=own)
     if spec.updates.every_seconds:
         status = replace(status, updater=concealed_updater(view, app, user, uid))
     assert created is not None

@@ -313,6 +313,24 @@ async def test_updates_of_a_failed_first_deploy_stay_with_its_author(tmp_path, a
             await cluster.run("delete app shop")
 
 
+@pytest.mark.parametrize("is_first", [False, True], ids=["later", "first"])
+async def test_updates_of_a_failed_deploy_never_start(tmp_path, autojump_clock, is_first):
+    async with team(tmp_path, first="") as cluster:
+        await cluster.run("create rolebinding bo --clusterrole orchestr8:developer --user bo")
+        move(cluster, 1)
+        if not is_first:
+            await cluster.run(f"deploy --image {TAG} --watch 1m")
+        await cluster.fail(f"deploy --image {TAG} --every 1m --release-command 'exit 1' -e BO=1 --as bo")
+        move(cluster, 2)
+        await trio.sleep(120)
+        assert not updates(cluster) and not shop(cluster).updates.every_seconds
+
+        await cluster.run(f"deploy --image {TAG} -e KIM=1 {KIM}")
+        await outcome(cluster)
+        options = shop(cluster).spec.updates
+        assert (options.every_seconds, options.watch_seconds) == (None, None if is_first else 60)
+
+
 async def test_updates_pause_30_days_after_their_owners_last_login(tmp_path, autojump_clock):
     async with team(tmp_path, first="") as cluster:
         first, deps, issuer = move(cluster, 1), cluster.world.api()[0], "https://id.test"
