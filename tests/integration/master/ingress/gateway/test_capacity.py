@@ -6,19 +6,27 @@ import random
 
 import pytest
 
+from orchestr8.api.core.configuration import Secret
 from orchestr8.master.ingress.proxy import secret
-from orchestr8.master.ingress.proxy.pods import SUPERVISOR
+from orchestr8.master.ingress.proxy.event_dedup import RECORDED_EVENTS_BYTES_MAX
 from orchestr8.master.status.problems.proxies import ingress_problems
 from tests.support.ingress.gateway.lab import POOL
 from tests.support.ingress.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 
-ROOM_BYTES = 47_000 + len(SUPERVISOR)  # about 12,000 bytes of this are left for routes
+ROOM_BYTES = 12_000
 
 
-@pytest.fixture(autouse=True)
-def little_room(monkeypatch):
-    monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", ROOM_BYTES)
-    yield
+@pytest.fixture
+def leave_little_room(lab, monkeypatch):
+    """Set the limit just above the size of a configuration with one route, which is mostly the proxy's own scripts."""
+
+    def leave(manifest):
+        lab.apply(manifest)
+        stored = (each.data for each in lab.view.list(Secret) if secret.ARCHIVE_KEY in each.data)
+        used_bytes = max(sum(map(len, data.values())) for data in stored)
+        monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", used_bytes + RECORDED_EVENTS_BYTES_MAX + ROOM_BYTES)
+
+    yield leave
     secret.fitting.cache_clear()
 
 
@@ -43,10 +51,12 @@ def dropped_routes(lab):
 
 
 @pytest.mark.parametrize("pools", [POOL, {}], ids=["own address", "on the nodes"])
-def test_namespace_that_fills_the_configuration_loses_only_its_newest_routes(lab, pools):
+def test_namespace_that_fills_the_configuration_loses_only_its_newest_routes(lab, leave_little_room, pools):
     port = 80 if pools else 8088
     lab.configure(gateway={"enabled": True}, loadBalancer=pools, ingress={"httpPort": 8088})
-    lab.apply(gateway(listener(port=port, allowedRoutes=ALL)), *map(heavy_route, range(8)))
+    lab.apply(gateway(listener(port=port, allowedRoutes=ALL)))
+    leave_little_room(route(rule("v2"), name="early", hostnames=["early.test"]))
+    lab.apply(*map(heavy_route, range(8)))
     lab.apply(route(rule("v1"), hostnames=["late.test"]))
     *big, late = lab.reaches(*(f"big-{number}.test" for number in range(8)), "late.test", port=port).split()
     kept = big.count("far")
@@ -57,9 +67,10 @@ def test_namespace_that_fills_the_configuration_loses_only_its_newest_routes(lab
     assert lab.reaches(f"big-{kept}.test", port=port) == "far"
 
 
-def test_oversized_ingresses_on_a_shared_host_do_not_affect_its_owner(lab):
+def test_oversized_ingresses_on_a_shared_host_do_not_affect_its_owner(lab, leave_little_room):
     lab.configure(ingress={"enabled": True, "httpPort": 8088, "httpsPort": 8444})
-    lab.apply(ingress("shop", "shop.test", "v1"), *(heavy_ingress(number, "shop.test") for number in range(8)))
+    leave_little_room(ingress("shop", "shop.test", "v1"))
+    lab.apply(*(heavy_ingress(number, "shop.test") for number in range(8)))
     lab.apply(ingress("late", "late.test", "v2"))
     assert lab.reaches("shop.test", f"shop.test{heavy(0)[0]}", "late.test", port=8088) == "v1 v1 v2"
     assert sorted(dropped_routes(lab)) == [f"big-{number}" for number in range(8)]
