@@ -67,7 +67,8 @@ def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, ku
     words = ("logs", "deploy/a", "-n", namespace, "--requests", "--status", "4xx", "--grep", "/missing")
     logged = until("both are logged", lambda: ingress_on.cli(*words).splitlines(), holds=lambda lines: len(lines) > 1)
     expected = [["404", "GET", f"a.lab/missing/{each.name}"] for each in ingress_on.workers]
-    assert [[line.split()[at] for at in (2, 4, 5)] for line in logged] == expected
+    assert sorted([line.split()[at] for at in (2, 4, 5)] for line in logged) == expected
+    assert (times := [line.split()[0] for line in logged]) == sorted(times)  # both may be in the same millisecond
     assert not ingress_on.cli(*words, "--slower-than", "60000ms")
     shown = kubectl.out("get", "ingress", "web", "--no-headers").split()
     assert shown[:3] == ["web", "orchestr8", "a.lab,*.w.lab,a.lab"]
