@@ -30,7 +30,7 @@ class NoDisks:
     async def _refuse(self, *arguments: Any) -> NoReturn:
         raise VolumeFailed("this node has no volumes of the class disk")
 
-    grow = clone = create_snapshot = create_together = _refuse
+    grow = clone = rebase = create_snapshot = create_together = _refuse
 
     async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
         await self._refuse(snapshot)

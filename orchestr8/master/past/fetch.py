@@ -1,8 +1,8 @@
 """Bring earlier data to its claim's node while the application still serves.
 
 The data goes into a temporary claim, where PostgreSQL also replays its WAL. Deleting that claim puts the result in the
-node's trash. The switch is then a rename on the node, which needs neither the backup target nor another host, and a new
-leader can finish it without fetching anything again.
+node's trash, and the node rebuilds it inside the claim's volume if it can. The switch is then a rename on the node,
+which needs neither the backup target nor another host, and a new leader can finish it without fetching anything again.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from orchestr8.api.storage import backup_policy
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
-from orchestr8.api.storage.replication import is_replicated_class
+from orchestr8.api.storage.replication import is_replicated_class, read_replication
 from orchestr8.api.storage.trash_entry import DELETED
 from orchestr8.api.storage.trash_messages import TrashItem, TrashListRequest, TrashPurgeRequest
 from orchestr8.api.storage.volume import StorageClass
@@ -33,14 +33,17 @@ from orchestr8.applications.databases.scratch import scratch_container, scratch_
 from orchestr8.applications.objects import Document
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
+from orchestr8.logs import get_logger
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
 from orchestr8.master.past.databases import claim_like
 from orchestr8.master.storage import scratch
+from orchestr8.master.storage.access.streams import call_node
 from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.purges import purge_entry
 from orchestr8.master.storage.recovery.choice import EarlierClaimData
+from orchestr8.master.storage.recovery.versions import snapshot_volume
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore
 from orchestr8.master.storage.transfer.sizing import sized_for_backup
@@ -48,6 +51,7 @@ from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.backup_target import target_repository
+from orchestr8.rpc.methods.volumes import VOLUME_REBASE, RebaseRequest
 from orchestr8.util.names import is_generated_for
 
 # The plan has checked the requester's access to the data. Quotas and Pod Security still apply.
@@ -106,7 +110,9 @@ class Fetch:
             self._run.print(WARNING, *[f"claim {self._claim} lacks {left_out.describe()}"] if left_out else ())
             if data.record.replay is not None and server is not None:
                 await self._replay(server)
-        return await self._move_to_trash()
+        item = await self._move_to_trash()
+        await self._rebase(item)
+        return item.entry.id
 
     async def discard(self) -> None:
         """Remove whatever is left of a fetch, including data that was never switched to."""
@@ -158,12 +164,23 @@ class Fetch:
                 raise
             self._run.print(WARNING, f"the WAL cannot be replayed in advance: {error.message}")
 
-    async def _move_to_trash(self) -> str:
+    async def _move_to_trash(self) -> TrashItem:
         self._run.progress.step(f"preparing the data of claim {self._claim}")
         await self._delete_objects()
         if entries := [each for each in await self._entries() if each.entry.origin.reason == DELETED]:
-            return entries[-1].entry.id
+            return entries[-1]
         raise Unavailable(f"the fetched data of claim {self._claim} has not arrived in its node's trash")
+
+    async def _rebase(self, item: TrashItem) -> None:
+        """This only saves space. If it fails, the switch moves the whole volume to the trash."""
+        bound = snapshot_volume(self._deps.store.view(), self._namespace, self._claim)
+        if bound is None or bound.node.metadata.name != item.node or read_replication(bound.volume) is not None:
+            return
+        request = RebaseRequest(bound.volume.metadata.name, item.entry.id)
+        try:
+            await call_node(self._deps.sessions, item.node, VOLUME_REBASE, request)
+        except Orchestr8Error as error:
+            get_logger().info("the fetched data cannot share blocks", volume=request.volume, why=error.message)
 
     async def _delete_objects(self) -> None:
         """Delete the pod and the claim, and wait until the claim's data has left its volume."""

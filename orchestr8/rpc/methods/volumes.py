@@ -48,6 +48,13 @@ class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):
     entry: str  # the ID of a trash entry on the same node
 
 
+class RebaseRequest(msgspec.Struct, frozen=True):
+    """Prepare to restore a trash ``entry`` so that it shares its unchanged blocks with the volume's present data."""
+
+    volume: str
+    entry: str
+
+
 class UsageRequest(msgspec.Struct, frozen=True):
     export: NfsExport | None = None
     after: str = ""  # the node reports the next USAGE_PAGE_NAMES volumes by name
@@ -178,6 +185,7 @@ VOLUME_UNDELETE = RpcStream[UndeleteRequest, None, Empty]("volume.undelete", MAS
 VOLUME_REMOVE = RpcStream[ReplaceRequest, None, Empty]("volume.remove", MASTERS)
 VOLUME_GROW = RpcStream[GrowRequest, None, Empty]("volume.grow", MASTERS)
 VOLUME_CLONE = RpcStream[CloneRequest, None, FileNotes]("volume.clone", MASTERS)  # responds with the files left out
+VOLUME_REBASE = RpcStream[RebaseRequest, None, Empty]("volume.rebase", MASTERS)
 SNAPSHOT_CREATE = RpcStream[SnapshotRequest, None, SnapshotInfo]("snapshot.create", MASTERS)
 SNAPSHOT_CREATE_TOGETHER = RpcStream[SnapshotGroup, Empty, GroupProgress]("snapshot.create_together", MASTERS)
 SNAPSHOT_LIST = RpcStream[SnapshotQuery, None, SnapshotListing]("snapshot.list", MASTERS)

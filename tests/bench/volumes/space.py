@@ -174,7 +174,7 @@ def measure_load(sizes: Sizes) -> list[Figure]:
 
 
 def measure_trash(sizes: Sizes) -> list[Figure]:
-    """One MiB differs, and the target allows an empty volume on top of that."""
+    """One MiB of rows differs, and so does the WAL. The target allows an empty volume on top of those rows."""
     with _new_host() as host:
         host.create_database()
         host.fill("kept", sizes.rewound_mib)
@@ -189,8 +189,9 @@ def measure_trash(sizes: Sizes) -> list[Figure]:
         printed = host.cli("database", "restore", "db", f"--at={moment.isoformat()}", "--yes")
         tables = host.sql("select relname from pg_class where relname in ('marker', 'later')")
         assert tables == "marker", f"the rewind left the tables {tables!r}: {printed}"
-        beside = [database, Series("its volume before", [before_mib]), host.listed("trashBytes")]
-        return [Figure("the trash after a rewind", "MiB", [host.disk_mib(".trash")], 1 + _EMPTY_MIB, beside=beside)]
+        beside = [database, Series("its volume before", [before_mib]), Series("the trash", [host.disk_mib(".trash")])]
+        added_mib = host.disk_mib() - before_mib
+        return [Figure("what a rewind adds to the volume and trash", "MiB", [added_mib], 1 + _EMPTY_MIB, beside=beside)]
 
 
 def measure_copies(sizes: Sizes) -> list[Figure]:

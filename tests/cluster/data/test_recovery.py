@@ -8,6 +8,7 @@ import math
 import os
 import random
 import re
+import shlex
 from collections.abc import Iterator
 
 import pytest
@@ -59,10 +60,11 @@ class Ledger(Databases):
         self.rows, self._written = self.rows + [n for n, _, _ in commits], self._written + len(commits)
         return seconds or self.write()
 
-    def restore(self, second: int) -> None:
-        self.run("database", "restore", "db", "--at", text_of(second), "--yes")
+    def restore(self, second: int) -> str:
+        printed = self.run("database", "restore", "db", "--at", text_of(second), "--yes")
         self.rows = self.rows_at[second]
         assert read_rows(self) == self.rows, text_of(second)
+        return printed
 
     def status(self, claim: str) -> dict:
         return json.loads(volume_of(self.space, claim)["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
@@ -110,7 +112,13 @@ def space(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
 @pytest.mark.usefixtures("s3")
 def test_random_times_are_restored_across_restores_and_an_upgrade(cluster: Cluster, space: Space) -> None:
     db, rng = Ledger(cluster, space), random.Random(os.environ.get("O8_SEED", "0"))
-    db.restore(rng.choice(db.write()))
+    second, replaced = rng.choice(db.write()), db.rows
+    undo = re.findall(r"To undo this restore: orchestr8 (.*)", db.restore(second))[0]
+    assert not db.trash()  # the replaced data shares its blocks with the restored data
+    db.run(*shlex.split(undo), "--yes")
+    db.rows = replaced
+    assert read_rows(db) == replaced
+    db.restore(second)
     before_upgrade = db.write()
     until("the trial", lambda: events(space, OLD_CLAIM, "BackupVerified"), holds=bool, seconds=240)
     assert "replayed the archived WAL" in str(events(space, OLD_CLAIM, "BackupVerified"))
@@ -130,7 +138,7 @@ def test_random_times_are_restored_across_restores_and_an_upgrade(cluster: Clust
     for index in range(RESTORES - 1):
         db.restore(rng.choice((before_upgrade, after_upgrade, list(db.rows_at))[min(index, 2)]))
         db.write()
-        if index % 10 == 9:  # each restore leaves a whole volume in the trash
+        if index % 10 == 9:  # a restore to the other version leaves a whole volume in the trash
             db.run("volume", "purge", "--all", "--yes")
 
 

@@ -26,9 +26,11 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
 from orchestr8.rpc.methods.volumes import (
     PERIODIC_PREFIX,
+    RESTORES,
     ChangeSummary,
     CloneRequest,
     GrowRequest,
+    RebaseRequest,
     SnapshotGroup,
     SnapshotInfo,
     SnapshotReference,
@@ -49,6 +51,7 @@ class _Snapshots(NoDisks):
         self._volumes, self._clock = volumes, clock
         self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
         self._last_periodic: dict[str, bytes] = {}
+        self.rebased: set[RebaseRequest] = set()
 
     async def grow(self, request: GrowRequest) -> None:
         await trio.sleep(0.1)
@@ -60,6 +63,12 @@ class _Snapshots(NoDisks):
         await trio.sleep(self._volumes.copy_seconds)
         self._volumes.data.setdefault(request.name, data)
         return FileNotes()
+
+    async def rebase(self, request: RebaseRequest) -> None:
+        await trio.sleep(0.1)
+        if request.volume in self._volumes.bulk_bytes:
+            raise VolumeFailed("the volume has too little space for the data that differs")
+        self.rebased.add(request)
 
     async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
         await trio.sleep(0.1)
@@ -131,6 +140,14 @@ class _Volumes(FakeVolumes):
         self.disks.move(name, next(reversed(self.trash.kept)))
 
     async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
+        if RebaseRequest(name, entry_id) in self.disks.rebased and name in self.data:
+            points = [data for (place, _), (each, data) in self.disks.taken.items() if place == name and each.note]
+            if points[-1:] != [self.data[name]]:
+                point = SnapshotRequest(volume=name, id=f"before-{entry_id}", automatic=True, note={RESTORES: entry_id})
+                await self.disks.create_snapshot(point)
+            self.data[name] = self.trash.take(entry_id)
+            self.disks.taken = {key: each for key, each in self.disks.taken.items() if key[0] != entry_id}
+            return
         await super().undelete(name, entry_id, replaced)
         self.disks.move(entry_id, name)
 

@@ -27,6 +27,7 @@ class SnapshotService:
         self.service = RpcService(
             bind_volume_request(volume_rpc.VOLUME_GROW, self._disks.grow),
             bind_volume_request(volume_rpc.VOLUME_CLONE, self._disks.clone),
+            bind_volume_request(volume_rpc.VOLUME_REBASE, self._disks.rebase),
             bind_volume_request(volume_rpc.SNAPSHOT_CREATE, self._disks.create_snapshot),
             volume_rpc.SNAPSHOT_CREATE_TOGETHER.streamed_by(self._create_together),
             bind_volume_request(volume_rpc.SNAPSHOT_LIST, self._list),

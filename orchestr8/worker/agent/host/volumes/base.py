@@ -183,6 +183,10 @@ class DiskHost(Protocol):
         """Create the volume unless it exists, and return the files that the copy left out."""
         ...
 
+    async def rebase(self, request: volume_rpc.RebaseRequest) -> None:
+        """Rebuild a trash entry's files inside a volume that is in use, so that ``undelete`` keeps its file system."""
+        ...
+
     async def free_seeds(self) -> bool:
         """Delete data that is kept only to speed up one volume's next copy, and return whether there was any."""
         ...
@@ -300,7 +304,10 @@ class VolumeHost(Protocol):
         ...
 
     async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
-        """Make a trash entry the volume's data, and move any previous data to the trash. Raises VolumeFailed."""
+        """Make a trash entry the volume's data. Raises VolumeFailed.
+
+        Any previous data moves to the trash, or stays in a restore point after ``DiskHost.rebase``.
+        """
         ...
 
     def stage(self, name: str, layout: VolumeLayout) -> AbstractAsyncContextManager[Staging]:

@@ -23,6 +23,7 @@ from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
 from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
 from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks import rebase
 from orchestr8.worker.agent.host.volumes.disks.disk import (
     DISK_PREFIX,
     VolumeDisk,
@@ -182,6 +183,11 @@ class VolumeDirectories:
         directory = self._directory(name)
         with self.lock(name):
             check_is_complete(self.trash.generation(entry_id))
+            with contextlib.suppress(VolumeFailed):  # whatever the volume's state, the generations can be exchanged
+                if rebase.switch_to(self.generation(name), name, entry_id):
+                    with contextlib.suppress(OSError, VolumeFailed):  # otherwise the entry expires
+                        self.trash.purge(entry_id)
+                    return
             generation = directory / _published_name(self.trash.generation(entry_id), self._next_generation(directory))
             # Once the entry has left the trash, the masters take the restore as done, so _recover must finish it.
             replace_symlink(directory / _NEXT_DATA, files_in(generation).relative_to(directory))

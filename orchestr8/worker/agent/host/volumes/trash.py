@@ -84,6 +84,9 @@ class TrashDirectory:
                     entries.append(msgspec.json.decode((directory / _DESCRIPTION).read_bytes(), type=TrashEntry))
         return sorted(entries, key=lambda entry: entry.order)
 
+    def has(self, entry_id: str) -> bool:
+        return _generation_in(self.root / entry_id) is not None
+
     def generation(self, entry_id: str) -> Path:
         """Return an entry's data. Raises VolumeFailed if there is no such entry."""
         generation = _generation_in(self.root / entry_id) if _ID.fullmatch(entry_id) else None

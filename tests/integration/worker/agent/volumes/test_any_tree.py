@@ -5,7 +5,9 @@ The copies run with the restrictions of the worker's unit. Set O8_TREE_SEEDS to 
 
 from __future__ import annotations
 
+import functools
 import os
+import random
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,10 +16,10 @@ import pytest
 
 from orchestr8.api.storage.file_notes import FileNotes, printable
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
-from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
+from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
-from orchestr8.rpc.methods.volumes import CloneRequest, SnapshotReference, SnapshotRequest
+from orchestr8.rpc.methods.volumes import CloneRequest, RebaseRequest, SnapshotReference, SnapshotRequest
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
@@ -78,6 +80,30 @@ async def roll_back(directory: Path) -> None:
     await volumes.disks.roll_back(SnapshotReference(volume="pv", id="before"))
 
 
+async def rebase(directory: Path) -> None:
+    """Replace the data of ``pv`` with that of the volume ``restored``, as a rewind does."""
+    volumes = open_volumes(directory)
+    await volumes.remove(TrashOrigin(volume="restored", reason=DELETED))
+    (entry,) = await volumes.trash.entries()
+    await volumes.disks.rebase(RebaseRequest("pv", entry.id))
+    await volumes.undelete("pv", entry.id, ORIGIN)
+    assert not await volumes.trash.entries()
+
+
+def scramble(files: Path, rng: random.Random) -> None:
+    """Overwrite, lengthen, shorten or replace some of the regular files."""
+    for path in [each for each in sorted(files.rglob("*")) if stat.S_ISREG(each.lstat().st_mode)]:
+        size_bytes, change = path.stat().st_size, rng.randrange(5)
+        if change == 0:
+            os.truncate(path, rng.randrange(2 * size_bytes + 1))
+        elif change == 1:
+            path.unlink()
+            rng.choice((os.mkfifo, os.mkdir, functools.partial(os.symlink, "/etc/passwd")))(path)
+        elif change < 4:
+            with path.open("r+b") as file:
+                os.pwrite(file.fileno(), rng.randbytes(9_000), rng.randrange(size_bytes + 1))
+
+
 def check_copy(step: str, original: dict[str, FileFacts], copy: dict[str, FileFacts], left_out: FileNotes) -> None:
     named = {note.path for note in left_out.examples}
     for path, facts in original.items():
@@ -106,6 +132,11 @@ async def test_each_step_reproduces_the_tree_or_names_what_it_left_out(volumes, 
     if layout.fs_type == BTRFS:
         await call_restricted(roll_back, tmp_path)
     assert await describe("pv") == original
+    if layout.fs_type == BTRFS:
+        restored = await describe("restored")
+        scramble(files, random.Random(seed))
+        await call_restricted(rebase, tmp_path)
+        assert await describe("pv") == restored
 
 
 @pytest.mark.parametrize("storage_class", ["local", BTRFS])

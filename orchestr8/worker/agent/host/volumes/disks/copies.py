@@ -135,11 +135,11 @@ async def _send_changes(base: Path, snapshot: Path, target: Path) -> None:
             (await sender.finish()).check()
 
 
-async def copy_files(source: Path, target: Path) -> FileNotes:
+async def copy_files(source: Path, target: Path, *options: str) -> FileNotes:
     with volume_failures():
         async with open_confined_view(source) as files, open_confined_view(target, writable=True) as copy:
             # --archive alone would silently drop the attributes that the target refuses.
-            command = ["cp", "--archive", "--preserve=xattr", "--no-target-directory", ".", f"{copy.path}/."]
+            command = ["cp", "--archive", "--preserve=xattr", "--no-target-directory", *options, ".", f"{copy.path}/."]
             messages = CopyMessages(command, prefix=f"{copy.path}/./")
             done = await run_program(
                 command,

@@ -19,8 +19,8 @@ from orchestr8.api.storage.trash_entry import TRASH_PREFIX
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, SpacePolicy, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks import kept_seeds, snapshots, thin
-from orchestr8.worker.agent.host.volumes.disks.copies import VolumeCopier
+from orchestr8.worker.agent.host.volumes.disks import kept_seeds, rebase, snapshots, thin
+from orchestr8.worker.agent.host.volumes.disks.copies import VolumeCopier, copy_files
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space_guard import SpaceGuard
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
@@ -62,8 +62,7 @@ class LinuxDisks:
     async def create_together(
         self, group: volume_rpc.SnapshotGroup, keep_step: Callable[[], Awaitable[None]]
     ) -> list[str]:
-        with volume_failures():  # the thread mostly waits for other nodes, so it takes none of the few slots
-            return await trio.to_thread.run_sync(self._create_together, group, keep_step, limiter=self._upkeep_limiter)
+        return await self._in_long_thread(self._create_together, group, keep_step)  # it waits for other nodes
 
     async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         return await self._in_thread(self._list_snapshots, volume)
@@ -107,6 +106,20 @@ class LinuxDisks:
                 return FileNotes()
             async with self.frozen(request.source, request.snapshot) as source:
                 return await self._copier.copy(request, source)
+
+    async def rebase(self, request: volume_rpc.RebaseRequest) -> None:
+        async with self.frozen(request.volume, request.entry) as source, self.frozen(request.volume) as present:
+            disk, files = await self._in_thread(self._mounted, request.volume), Path(source.path)
+            attempt = await self._in_thread(rebase.Rebase, disk, files, trio.from_thread.check_cancelled)
+            try:
+                await self._in_long_thread(attempt.begin)
+                if left_out := await copy_files(files, attempt.files, "--attributes-only"):
+                    raise VolumeFailed(f"the volume cannot take {left_out.describe()}")
+                await self._in_long_thread(attempt.fill, Path(present.path))
+                await self._in_thread(attempt.keep, request.entry)
+            finally:
+                with trio.CancelScope(shield=True):  # one that is kept has been renamed, so this does nothing
+                    await self._in_thread(attempt.discard)
 
     async def free_seeds(self) -> bool:
         with volume_failures():  # not behind the limiter, which long operations hold
@@ -232,6 +245,7 @@ class LinuxDisks:
             if (disk := self._existing_disk(volume)) is not None:
                 kept_seeds.expire(disk)
             if (disk := self._mounted_btrfs(volume)) is not None:
+                rebase.expire(disk, self._directories.trash.has)
                 return [] if self._guard.is_about_to_review(disk) else self._trimmers[volume].trim(disk)
             self._trimmers.pop(volume, None)
             return []
@@ -287,6 +301,11 @@ class LinuxDisks:
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         with volume_failures():
             return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
+
+    async def _in_long_thread(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Take none of the few slots."""
+        with volume_failures():
+            return await trio.to_thread.run_sync(function, *arguments, limiter=self._upkeep_limiter)
 
     async def _in_upkeep_thread(self, function: Callable[[str], T], volume: str) -> T:
         with volume_failures():

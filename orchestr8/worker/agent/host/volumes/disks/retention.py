@@ -9,9 +9,11 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Sequence
 
+from orchestr8.limits import REWIND_SECONDS
 from orchestr8.rpc.methods.volumes import RESTORES, SCOPE, SnapshotInfo
 
-POINTS_PER_SCOPE, POINTS_MAX = 10, 100
+POINTS_PER_SCOPE, POINTS_MAX, UNDOS_MAX = 10, 100, 25
+_UNDO_LASTS = dt.timedelta(seconds=REWIND_SECONDS)
 _RECENT = dt.timedelta(days=1)  # the default interval of backups
 
 
@@ -26,10 +28,21 @@ def in_order_of_deletion(snapshots: Sequence[SnapshotInfo]) -> list[SnapshotInfo
     return [*(each for each in snapshots if each.is_periodic), *older, *points[-1:]]
 
 
-def choose_excess(snapshots: Sequence[SnapshotInfo]) -> list[SnapshotInfo]:
-    """Return the restore points to delete. The scope that has the most loses one, so it cannot displace another's."""
-    scopes, excess = _by_scope(in_order_of_deletion(snapshots)), []
-    while len(largest := max(scopes, key=len, default=[])) > POINTS_PER_SCOPE or sum(map(len, scopes)) > POINTS_MAX:
+def choose_excess(snapshots: Sequence[SnapshotInfo], now: dt.datetime) -> list[SnapshotInfo]:
+    """Return the restore points to delete. The scope that has the most loses one, so it cannot displace another's.
+
+    The point that undoes a rewind may have the only copy of the replaced data. It lasts as long as the trash would,
+    unless the volume has too many such points.
+    """
+    ordered = in_order_of_deletion(snapshots)
+    undoing = [each for each in ordered if RESTORES in each.note and now - each.created_at <= _UNDO_LASTS]
+    others = [each for each in ordered if each not in undoing]
+    return _choose_beyond(others, POINTS_PER_SCOPE, POINTS_MAX) + _choose_beyond(undoing, UNDOS_MAX, UNDOS_MAX)
+
+
+def _choose_beyond(snapshots: Sequence[SnapshotInfo], per_scope: int, total: int) -> list[SnapshotInfo]:
+    scopes, excess = _by_scope(snapshots), []
+    while len(largest := max(scopes, key=len, default=[])) > per_scope or sum(map(len, scopes)) > total:
         excess.append(largest.pop(0))
     return excess
 

@@ -3,7 +3,8 @@
     GENERATION/snapshots/ID       a marker with the SnapshotInfo, readable while the file system is unmounted
     GENERATION/mnt/snapshots/ID   the same marker inside the file system, once the volume has been replicated
     GENERATION/mnt/snapshot-ID    the read-only subvolume
-    GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress, or see kept_seeds.py
+    GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress; also see
+                                  kept_seeds.py and rebase.py
     GENERATION/mnt/reserve        space for the two snapshots of a rollback, which a full volume could not take
 
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
@@ -113,7 +114,7 @@ def take_periodic(disk: VolumeDisk, volume: str, has_room: Callable[[], bool]) -
     if not has_room():
         return
     _make_reserve(disk)
-    if periodic and not any(_has_changed_since(disk, each) for each in {periodic[-1].id, existing[-1].id}):
+    if periodic and not any(has_changed_since(disk, each) for each in {periodic[-1].id, existing[-1].id}):
         return
     request = SnapshotRequest(volume=volume, id=f"{PERIODIC_PREFIX}{uuid.uuid4().hex[:12]}", automatic=True)
     periodic.append(create_snapshot(disk, request))
@@ -126,7 +127,7 @@ def take_periodic(disk: VolumeDisk, volume: str, has_room: Callable[[], bool]) -
         delete_snapshot(disk, periodic[index].id)
 
 
-def _has_changed_since(disk: VolumeDisk, snapshot_id: str) -> bool:
+def has_changed_since(disk: VolumeDisk, snapshot_id: str) -> bool:
     """A generation that has returned from the trash counts as changed, because the volume had other data meanwhile."""
     if disk.generation.stat().st_ctime > (_marker_directory(disk.generation) / snapshot_id).stat().st_mtime:
         return True
@@ -176,12 +177,16 @@ def _copy_markers(source: Path, target: Path) -> None:
 
 
 def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
-    """Replace the volume's data with a copy of a snapshot. One rename switches them, so a crash leaves either."""
-    _check_has_no_subvolume(disk)
     _check_snapshot_is_complete(disk, snapshot_id)
+    replace_data(disk, subvolume_of(disk, snapshot_id))
+
+
+def replace_data(disk: VolumeDisk, subvolume: Path) -> None:
+    """Replace the volume's data with a copy of a subvolume. One rename switches them, so a crash leaves either."""
+    _check_has_no_subvolume(disk)
     free_reserve(disk)
     copy = disk.mount_point / f"{TEMPORARY_PREFIX}{uuid.uuid4().hex}"
-    run_program("btrfs", "subvolume", "snapshot", subvolume_of(disk, snapshot_id), copy)
+    run_program("btrfs", "subvolume", "snapshot", subvolume, copy)
     try:
         kernel.exchange(copy, disk.files.parent)
         sync_file_system(disk.mount_point)

@@ -56,7 +56,8 @@ class SnapshotTrimmer:
     def trim(self, disk: VolumeDisk) -> list[TrimmedSnapshot]:
         """Return the deleted restore points. A busy volume loses a periodic snapshot every few minutes."""
         points = [each for each in list_snapshots(disk.generation, with_periodic=False) if each.automatic]
-        deleted = [TrimmedSnapshot(each, for_space=False) for each in retention.choose_excess(points)]
+        excess = retention.choose_excess(points, dt.datetime.now(dt.UTC))
+        deleted = [TrimmedSnapshot(each, for_space=False) for each in excess]
         for each in deleted:
             delete_snapshot(disk, each.snapshot.id)
         if self._hold is not None and self._hold.total_bytes != VolumeSpace.measure(disk).total_bytes:
