@@ -21,6 +21,7 @@ from tests.vm.qemu import GATEWAY, TIMEOUT_SECONDS, until
 from tests.vm.volumes import MOUNTS
 
 MIB = 1 << 20
+_FOR_A_COPY_MIB, _FOR_A_VOLUME_MIB = 5200, 3500  # the free space of which each may take about 1 GiB
 POSTGRES = "docker.io/library/postgres:1"
 _START_POSTGRES = """
 if [ ! -e /data/pg ]; then
@@ -110,7 +111,7 @@ def server(debian12: Cluster) -> Iterator[Server]:
             debian12, [stack.enter_context(contextlib.closing(Checker(each, TIMEOUT_SECONDS))) for each in listeners]
         )
         server.wait_for_writes()
-        debian12.vm.run(f"{take_all_but('/srv', 3500, 'ballast')}; sync")  # emulated writes are slow
+        debian12.vm.run(f"{take_all_but('/srv', _FOR_A_COPY_MIB, 'ballast')}; sync")
         yield server
 
 
@@ -130,12 +131,13 @@ def test_a_copy_that_fills_the_disk_keeps_its_data_across_a_power_cut(server: Se
 
     def is_purged() -> bool:
         server.cluster.vm.attempt("orchestr8 volume purge --all --yes")  # the trash may still be empty
-        return server.free_bytes() > 3000 * MIB
+        return server.free_bytes() > (_FOR_A_COPY_MIB - 500) * MIB
 
     until("the copy's snapshots are gone", is_purged)
 
 
 def test_a_volume_grows_until_it_is_stopped_and_gives_the_space_back(server: Server, images: list[str]) -> None:
+    server.cluster.vm.run(f"{take_all_but('/srv', _FOR_A_VOLUME_MIB, 'ballast')}; sync")
     server.cut_power_while_filling("shop", images)
     server.fill_and_empty("shop")
 
