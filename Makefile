@@ -113,7 +113,8 @@ BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
 
-bench: venv packages bench-packages test-packages install-packages .tmp/django
+bench: venv packages bench-packages test-packages install-packages .tmp/django \
+       $(if $(findstring fleet,$(ONLY)),fleet-packages)
 	$(BIN)/python -m tests.bench $(BENCH_OPTIONS)
 
 bench-node: venv packages bench-packages

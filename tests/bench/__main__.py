@@ -4,8 +4,9 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, api, release, recovery, rehearsal. The part `year` runs only
-when it is named, and takes over an hour. So do the parts of volumes/space.py, which `volumes` selects together.
+store, bounds, idle, pods, restart, leader, worker, api, release, recovery, rehearsal. The parts `year` and
+`fleet-year` run only when they are named, and take about an hour each. So do the parts of volumes/space.py, which
+`volumes` selects together.
 """
 
 from __future__ import annotations
@@ -121,7 +122,7 @@ def main() -> int:
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
     parser.add_argument("--database-mib", type=int, help="size of the database that is recovered, rehearsed or copied")
     options = parser.parse_args()
-    only = parts_of(options.only, (*_PARTS, "year", "volumes", *space.PARTS))
+    only = parts_of(options.only, (*_PARTS, "year", "fleet-year", "volumes", *space.PARTS))
     run = Suite([*only, *(space.PARTS if "volumes" in only else ())], _QUICK if options.quick else Length())
     without_a_cluster(run)
     if run.wants(*_WITH_WORKERS, *_WITH_MASTERS_ONLY):
@@ -139,6 +140,8 @@ def main() -> int:
     for name, measure in space.PARTS.items():
         run.part(name, functools.partial(measure, sizes))
     run.part("year", lambda: weeks.measure(weeks.SHORT if options.quick else weeks.FULL))
+    with_fleet = replace(weeks.WITH_FLEET, weeks=10, warm_up_weeks=6) if options.quick else weeks.WITH_FLEET
+    run.part("fleet-year", lambda: weeks.measure(with_fleet))
     return run.finish(options.output)
 
 

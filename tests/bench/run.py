@@ -13,6 +13,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 from tests.bench import machine
 from tests.bench.client import TooLate
 from tests.bench.figures import Figure, as_json, table
@@ -23,6 +25,7 @@ from tests.support.isolation import isolate
 FAILURES = (
     AssertionError,
     CommandFailed,
+    httpx.HTTPError,
     LabFailed,
     OSError,
     Refused,

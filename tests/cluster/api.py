@@ -29,7 +29,7 @@ pause_per_poll_second = 0.0  # tests raise it to save CPU time; benchmarks must 
 
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
-_X509_V_FLAG_NO_CHECK_TIME = 0x200000
+X509_V_FLAG_NO_CHECK_TIME = 0x200000
 _LONGEST_PAUSE_SECONDS = 0.1
 _LONGEST_PAUSE_AFTER_SLOW_POLL_SECONDS = 1.0
 _FAILOVER_SECONDS = 2.0  # how long a master may be silent when there is a safe alternative to waiting
@@ -90,7 +90,7 @@ class Api:
         self._context = access.ssl_context(credentials)
         self._context.set_ecdh_curve(QUICK_CURVE)
         if not checks_dates:  # for masters whose clock differs from the machine's
-            self._context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
+            self._context.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
         self._servers = list(credentials.servers)
 
     def at(self, master_ip: str) -> Api:

@@ -30,11 +30,10 @@ _MIRROR = f'{{"spec":{{"registries":[{{"prefix":"docker.io","mirrors":["{REGISTR
 
 
 class Fleet:
-    def __init__(self, cluster: Cluster, bucket: Garage, cleanup: ExitStack) -> None:
+    def __init__(self, cluster: Cluster, bucket: Garage | None, cleanup: ExitStack) -> None:
         self.cluster, self.bucket, self.shell = cluster, bucket, Shell(cluster)
         self.applications = [each(self.shell, cleanup) for each in APPLICATIONS]
-        key = cluster.masters[0].path_on_disk("/var/lib/orchestr8/master/pki/recovery.key")
-        self.recovery_key = key.read_text()
+        self.recovery_key = cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
         self.alerts = cleanup.enter_context(Webhook(CLIENT_ADDRESS).serving())
         self.viewer_kubeconfig = cluster.lab.directory / "viewer.kubeconfig"
 
@@ -107,14 +106,19 @@ def open_fleet(lab: Lab) -> Iterator[Fleet]:
         cleanup.enter_context(entered(lab.segment))
         cluster = cleanup.enter_context(Cluster(lab, _MASTERS, _MASTERS[:2]))
         bucket = cleanup.enter_context(Garage(lab.directory / "garage", lab))
-        for host in lab.hosts:
-            host.write("/etc/timezone", "Etc/UTC\n")  # Debian 13 has none, but Compose files still mount it
-        registry.start(lab)
         cluster.start_masters()
         cluster.start_workers()
-        fleet = Fleet(cluster, bucket, cleanup)
-        for stand_ins in (images.databases, *(each.images for each in fleet.applications)):
-            for image in stand_ins():
-                push(image, f"{lab[REGISTRY_HOST].ip}:5000")
-        fleet.shell(f"orchestr8 patch clustersettings cluster --type merge -p '{_MIRROR}'")
-        yield fleet
+        yield start_fleet(cluster, bucket, cleanup)
+
+
+def start_fleet(cluster: Cluster, bucket: Garage | None, cleanup: ExitStack) -> Fleet:
+    """Give a running cluster its mirror of Docker Hub. This thread must be in the lab's network."""
+    lab, fleet = cluster.lab, Fleet(cluster, bucket, cleanup)
+    for host in lab.hosts:
+        host.write("/etc/timezone", "Etc/UTC\n")  # Debian 13 has none, but Compose files still mount it
+    registry.start(lab)
+    for stand_ins in (images.databases, *(each.images for each in fleet.applications)):
+        for image in stand_ins():
+            push(image, f"{lab[REGISTRY_HOST].ip}:5000")
+    fleet.shell(f"orchestr8 patch clustersettings cluster --type merge -p '{_MIRROR}'")
+    return fleet

@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import threading
 from contextlib import contextmanager
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from orchestr8.manifests import yaml_values
@@ -113,7 +114,8 @@ def git_server(
         if tls:
             now = dt.datetime.now(dt.UTC)
             authority, key = ca.create(now), ca.new_key()
-            certificate = certificates.issue(authority, key.public_key(), certificates.master("git", (name,)), now)
+            subject = replace(certificates.master("git", (name,)), life=ca.CA_LIFE)  # a benchmark skips a year
+            certificate = certificates.issue(authority, key.public_key(), subject, now)
             (directory / "server.pem").write_bytes(certificate + ca.key_to_pem(key))
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(directory / "server.pem")

@@ -9,6 +9,8 @@ Every push, schedule and request must succeed, except for requests during the po
 backup must restore. The weekly samples after week 16 are split into halves. A resource leaks if both its lower and its
 upper quartile rise by more than the tolerance. Disk use swings as the build cache fills and is deleted.
 
+`ONLY=fleet-year` runs the same year on a 20 GB disk, with one push a week and the fleet beside the site (fleet.py).
+
 Skipped time looks like a suspend, so monotonic timers do not speed up. Podman, restic and containers keep the machine's
 time. The backup target is on another disk, and its keys have a low scrypt cost to save CPU time.
 """

@@ -19,7 +19,8 @@ def lower_key_cost(repository: Path, password: str) -> None:
     """Replace the repository's key file with one that has the same password and master key."""
     (file,) = (repository / "keys").iterdir()
     costly = json.loads(file.read_text())
-    cheap = costly | {"N": 16, "r": 1, "p": 1}
+    if (cheap := costly | {"N": 16, "r": 1, "p": 1}) == costly:
+        return
     old_key, new_key = _derive_key(costly, password), _derive_key(cheap, password)
     data = b64decode(costly["data"])
     nonce = data[:16]

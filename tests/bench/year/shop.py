@@ -78,7 +78,8 @@ class Shop:
             "POST", "/apis/apps/v1/namespaces/chores/deployments", {"metadata": {"name": "noise"}, "spec": spec}
         )
         wait_for("the first backup is verified", self._read_backup_status, lambda status: "verified" in status)
-        self._lower_key_costs(directory / "backups")
+        self._target = directory / "backups"
+        wait_for("the state and the images have repositories", self._list_repositories, lambda found: len(found) == 3)
 
     def deploy(self) -> None:
         self._version += 1
@@ -151,15 +152,15 @@ class Shop:
         self._server.cli("volume", "restore", _CLAIM, "--from=latest", "--yes")
         assert (restored := self._visitor.get("/cgi-bin/orders")).split() == backed_up, restored
 
-    def _lower_key_costs(self, target: Path) -> None:
+    def lower_key_costs(self) -> None:
+        """The archive of a database has the password of its volume's repository."""
         key = self._server.host.run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
-        for config in wait_for(
-            "the state, the images and the volume have repositories",
-            lambda: list(target.rglob("config")),
-            lambda found: len(found) == 3,
-        ):
-            name = str(config.parent.relative_to(target))
-            lower_key_cost(config.parent, repository_password(recovery_keys.parse(key).secret, name))
+        for repository in self._list_repositories():
+            name = re.sub("^wal/", "volumes/", str(repository.relative_to(self._target)))
+            lower_key_cost(repository, repository_password(recovery_keys.parse(key).secret, name))
+
+    def _list_repositories(self) -> list[Path]:
+        return [each.parent for each in self._target.rglob("config")]
 
     def _commit_aside(self, page: str) -> str:
         """Commit a page without moving HEAD, which the cluster follows and may poll at any time."""
@@ -172,7 +173,8 @@ class Shop:
         self._server.api.request("POST", self._webhook, {})
 
     def _read_application(self) -> dict[str, Any]:
-        return self._server.api.items("/orchestr8/v1/sources/default")[0]["application"]
+        sources = self._server.api.items("/orchestr8/v1/sources/default")
+        return next(each["application"] for each in sources if each["name"] == "shop")
 
     def _read_backup_status(self) -> dict[str, Any]:
         claim = self._server.api.get(f"/api/v1/namespaces/default/persistentvolumeclaims/{_CLAIM}")

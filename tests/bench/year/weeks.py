@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 
@@ -12,11 +13,13 @@ from tests.bench import machine
 from tests.bench.figures import Figure
 from tests.bench.run import FAILURES
 from tests.bench.year import levels
+from tests.bench.year.fleet import Neighbours
 from tests.bench.year.server import SmallServer
 from tests.bench.year.shop import BACKUP_SECONDS, CRON_SECONDS, Shop, wait_for
 from tests.bench.year.visitor import Visitor
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, traces
+from tests.cluster.lab.inside import entered
 from tests.support.errors import check_logs
 from tests.support.git_server import Repository, git_server
 
@@ -35,16 +38,18 @@ class YearSize:
     deploys_per_week: int
     cron_jobs: int
     disk_mb: int
+    has_fleet: bool = False
 
 
 FULL = YearSize(weeks=50, warm_up_weeks=16, deploys_per_week=6, cron_jobs=7, disk_mb=4000)
 SHORT = YearSize(weeks=13, warm_up_weeks=7, deploys_per_week=2, cron_jobs=2, disk_mb=2500)
+WITH_FLEET = YearSize(weeks=50, warm_up_weeks=30, deploys_per_week=1, cron_jobs=1, disk_mb=20_000, has_fleet=True)
 
 
 class _Year:
     """One run, which records each violation and continues."""
 
-    def __init__(self, cluster: Cluster, repository: Repository, size: YearSize) -> None:
+    def __init__(self, cluster: Cluster, repository: Repository, size: YearSize, cleanup: ExitStack) -> None:
         self._cluster, self._size = cluster, size
         self._started, self._week = time.monotonic(), 0
         self._samples: list[dict[str, float]] = []
@@ -53,6 +58,7 @@ class _Year:
         self._clock = self._server.clock
         self._visitor = Visitor(cluster.lab.segment, self._server.host.ip, self._record_violation)
         self._shop = Shop(self._server, repository, self._visitor, size.cron_jobs)
+        self._neighbours = Neighbours(cluster, cleanup) if size.has_fleet else None
 
     def run(self) -> list[Figure]:
         server, shop = self._server, self._shop
@@ -64,6 +70,8 @@ class _Year:
             5: partial(self._set_clock_wrong, 30 * _DAY),  # far enough for the hosts' certificates to be renewed
         }
         shop.install(self._cluster.lab.directory)
+        if self._neighbours:
+            self._neighbours.install()
         with self._visitor.visiting():
             while self._week < self._size.weeks:
                 self._week += 1
@@ -78,7 +86,7 @@ class _Year:
     def _run_week(self) -> None:
         shop = self._shop
         has_preview = self._week % _PREVIEW_EVERY_WEEKS == 1
-        self._attempt(shop.place_order)
+        self._attempt(shop.lower_key_costs, shop.place_order)
         self._clock.skip(_WEEK - _HOUR, until_multiple_of=BACKUP_SECONDS)
         self._attempt(shop.deploy, shop.wait_for_cron_runs, shop.wait_for_backup)
         if has_preview:
@@ -88,6 +96,8 @@ class _Year:
             self._attempt(shop.deploy, shop.wait_for_cron_runs)
         if has_preview:
             self._attempt(shop.close_previews)
+        if self._neighbours:
+            self._attempt(self._neighbours.work)
         self._attempt(self._check_health, self._take_sample)
 
     def _set_clock_wrong(self, seconds: int) -> None:
@@ -132,7 +142,9 @@ class _Year:
             self._print(f"MB on disk: {self._server.describe_disk()}\nobjects: {self._server.count_objects()}")
 
     def _count_work(self) -> dict[str, float]:
+        fleet = self._neighbours
         return {
+            **({"fleet's releases": fleet.releases, "fleet's writes": fleet.writes} if fleet else {}),
             "days": self._clock.skipped_seconds // _DAY,
             "deploys": self._shop.deploys,
             "previews": self._shop.previews,
@@ -170,13 +182,15 @@ class _Year:
 def measure(size: YearSize) -> list[Figure]:
     """Run the year, and raise at its end if anything was violated."""
     with (
-        Lab(hosts=["one"]) as lab,
+        Lab(hosts=["one"], registry=size.has_fleet) as lab,
+        entered(lab.segment),
         Cluster(lab, ["one"], ["one"]) as cluster,
         git_server(lab.directory, host="10.77.0.1", inside=cluster.inside) as repository,
+        ExitStack() as cleanup,
     ):
         print(f"the logs are in {lab.directory}, and afterwards in {_LOGS}", flush=True)
         try:
-            year = _Year(cluster, repository, size)
+            year = _Year(cluster, repository, size, cleanup)
             figures = year.run()
         finally:
             _LOGS.mkdir(parents=True, exist_ok=True)

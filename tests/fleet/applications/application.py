@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx
 
+from tests.cluster.api import X509_V_FLAG_NO_CHECK_TIME
 from tests.cluster.lab.images import Image
 from tests.fleet.record import Kind, Record, Write
 from tests.fleet.shell import Shell
@@ -31,6 +32,7 @@ class Application:
     versions: tuple[str, ...] = ("",)  # the oldest first
     source = ""  # what `get apps` must show under VERSION
     kinds: tuple[Kind, ...] = tuple(Kind)
+    checks_dates = True  # of certificates, which a host with its own clock issues
 
     def __init__(self, shell: Shell, cleanup: ExitStack) -> None:
         self.shell, self.cleanup, self.record = shell, cleanup, Record()
@@ -120,6 +122,7 @@ class Application:
 
     def connect(self) -> None:
         trust = ssl.create_default_context(cadata=self.run(f"certificate ingress-ca {self.host}", quiet=True))
+        trust.verify_flags |= 0 if self.checks_dates else X509_V_FLAG_NO_CHECK_TIME
         transport = _ThroughNode(self.shell, verify=trust, limits=httpx.Limits(max_keepalive_connections=0))
         client = httpx.Client(base_url=f"https://{self.host}", transport=transport, timeout=120, trust_env=False)
         self.http = self.cleanup.enter_context(client)
