@@ -256,6 +256,7 @@ def test_deleted_database_returns_from_its_backup_and_wal_archive(host, before_d
     end_interrupted_release(host)  # a restore would wait for it
     image = database_images.push(host.cluster, "postgres:18")
     host.run(f"database create postgres orders --size 256Mi --image {image} --deleted-data restore")
-    assert orders() == ["1"]
+    assert orders() == ["1", "2"]  # only the archive has the second row
+    host.run("database shell orders -- -c 'insert into orders values (3)'")
     host.run(f"database restore orders --at '{before_deletion}' --yes")
     assert orders() == ["1", "2"]

@@ -140,6 +140,7 @@ def _in_target(backups: Sequence[BackupRecord]) -> Iterator[EarlierData]:
     last = {each.volume_uid: each for each in sorted(backups, key=lambda each: not each.corrupt)}
     for backup in sorted(last.values(), key=backups.index, reverse=True):
         description = f"the backup target as backup {backup.id} ({backup.at:%Y-%m-%d %H:%M} UTC)"
+        description += " with any WAL archived after it" if backup.base else ""
         yield EarlierData(kind="backup", description=description, source=backup.id)
 
 

@@ -65,9 +65,11 @@ class ClaimArchive:
         return replace(backup, replay=replay, size_bytes=backup.size_bytes + 2 * wal_bytes)  # replaying adds data too
 
     def newest_point(self, backup: BackupRecord) -> RecoveryPoint:
-        """Return the newest archived state, given the newest backup."""
-        for upload in (each for each in reversed(self.uploads) if each.at >= backup.at or each.id == self.head):
-            if bases := list(self.bases_for(upload, upload.runs[-1].start)):
+        """Return the newest archived state of a volume, given its last backup. Later backups are of its successors."""
+        later = self.backups[self.backups.index(backup) + 1 :]
+        uploads = [each for each in self.uploads if not later or each.at < later[0].at]
+        for upload in (each for each in reversed(uploads) if each.at >= backup.at or each.id == self.head):
+            if bases := [each for each in self.bases_for(upload, upload.runs[-1].start) if each not in later]:
                 at = max(bases[-1].at, min(upload.at, _time(upload.runs[-1].end)))
                 return RecoveryPoint(self.claim, self.with_replay(bases[-1], upload, None), at)
         return RecoveryPoint(self.claim, backup, backup.at)

@@ -187,8 +187,9 @@ class ClaimRestore:
         backup = sources.choose_backup(backups, params.source, volume, has_command=has_command, subject=subject)
         option = f"--from {quote(params.source_claim)}:" if params.source_claim else "--from "
         note = sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
-        # After the loss of a host the user wants every write. On a living one, the WAL would repeat the mistake.
-        if backup == backups[-1] and volume is not None and storage.node_of(volume) and not wal_node(view, volume):
+        # After the loss of a host or a claim the user wants every write. Otherwise the WAL would repeat the mistake.
+        is_host_lost = volume is not None and bool(storage.node_of(volume)) and not wal_node(view, volume)
+        if sources.is_last_of_lost_volume(backups, backup, volume, is_host_lost=is_host_lost):
             point = (await read_archive(deps, namespace, name, backups)).newest_point(backup)
             data = EarlierClaimData.of_backup(point)
             return data, describe_choice(data) if point.backup.replay else note

@@ -79,6 +79,15 @@ def choose_backup(
     return matches[-1]
 
 
+def is_last_of_lost_volume(
+    backups: Sequence[BackupRecord], backup: BackupRecord, volume: PersistentVolume | None, *, is_host_lost: bool
+) -> bool:
+    """Return whether this is the last backup of a deleted volume, or of the claim's ``volume`` on a lost host."""
+    own = data_uids(volume) if volume is not None else set()
+    uids = own if (is_own := backup.volume_uid in own) else {backup.volume_uid}
+    return (is_host_lost or not is_own) and backup == [each for each in backups if each.volume_uid in uids][-1]
+
+
 def check_earlier_volume(backups: Sequence[BackupRecord], latest: BackupRecord, option: str) -> str:
     """Return a note on the newest backup of the claim's earlier volumes, or "". ``option`` precedes an ID.
 

@@ -35,6 +35,14 @@ def test_time_in_a_gap_is_refused_with_the_nearest_ones_in_its_zone(later):
     assert history.replay_until(time(20)).is_exact and history.replay_until(time(61)).is_exact
 
 
+@pytest.mark.parametrize("run", [1, 55], ids=["undeleted", "new database"])
+def test_replay_for_an_earlier_volume_ends_before_the_backups_of_its_successor(run):
+    backups = [base(10, 1), base(60, 2, run)]
+    archive = ClaimArchive("db", backups, [upload(20, 1, 2), upload(90, 2, 3, (run, 90), parent="u20")])
+    points = [archive.newest_point(each) for each in backups]
+    assert [(each.backup.id, each.at) for each in points] == [("b10", time(20)), ("b60", time(90))]
+
+
 def test_idle_time_counts_only_if_the_volume_confirms_it():
     contents = [base(10, 1)], [upload(20, 1, 1)]
     assert chosen(900, ClaimArchive("db", *contents, head="u20")) == "b10 u20"

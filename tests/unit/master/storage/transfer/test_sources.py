@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import datetime as dt
 
+import msgspec
 import pytest
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.master.storage.backups import catalog
+from orchestr8.master.storage.recovery import history
+from orchestr8.master.storage.transfer import restore
+from tests.support.backup.wal_records import base, time, upload
 from tests.support.history.cluster import BOB
 from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OperatedApp
@@ -60,6 +64,24 @@ async def test_claim_is_filled_from_a_deleted_claim_of_another_namespace(
     assert world.store.view().get(PersistentVolumeClaim, "other", "orders") is None
     assert "claim other/orders" in " ".join((await operator.run(f"volume restore data --from {source} --yes")).split())
     assert world.data[0] == data
+
+
+@pytest.mark.parametrize(("source", "replays"), [("b1", False), ("b2", True), ("b3", False), ("latest", False)])
+async def test_wal_is_replayed_only_on_the_last_backup_of_a_deleted_volume(
+    world, operator, autojump_clock, monkeypatch, source, replays
+):
+    async def list_uploads(*_):
+        return [upload(now - 50, 1, 2), upload(now - 10, 1, 2, (2, now - 10))]
+
+    now = int(world.deps.clock.now().timestamp())
+    monkeypatch.setattr(history, "_uploads", list_uploads)
+    monkeypatch.setattr(restore, "wal_node", lambda *_: "w1")  # the claim's host is alive
+    for age, uid, run in ((90, "deleted", 1), (60, "deleted", 1), (30, "2", 2)):
+        record = world.nodes.add_backup(("rows",), uid=uid, at=time(now - age).isoformat())
+        record["base"] = msgspec.to_builtins(base(0, 1, run).base)
+    await operator.run(f"volume restore data --from {source} --yes")
+    (backup,) = (params["backup"] for _, method, params in world.nodes.calls if method == "backup.restore")
+    assert list((backup["replay"] or {}).get("uploads", ())) == [f"u{now - 50}"] * replays
 
 
 @pytest.mark.parametrize("name", ["../cluster", "other/../../cluster", "orders", "other/"])
