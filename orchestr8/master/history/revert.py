@@ -14,9 +14,7 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
-from orchestr8.api.application import ApplicationStatus
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import SUCCEEDED, convert_or_default
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
@@ -31,6 +29,7 @@ from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_no
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, deleted_source, source_document, source_refusal
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
+from orchestr8.master.history.released_specs import is_deleted_application, released_version
 from orchestr8.master.history.rescue import without_deletion
 from orchestr8.master.sources import record as sources
 from orchestr8.master.volume_rules.deleted_data import approval
@@ -112,11 +111,11 @@ class RevertPlan:
 
 
 def choose(
-    entries: Sequence[HistoryEntry], label: str, *, to: int | None, before: int | None
+    entries: Sequence[HistoryEntry], label: str, view: View, *, to: int | None, before: int | None
 ) -> tuple[HistoryEntry, bytes]:
     """Return the chosen revision and the JSON to restore. The default is the version before the last change.
 
-    ``entries`` are the revisions of the object ``label``, oldest first. Raises NotFound.
+    ``entries`` are the revisions of the object ``label``, oldest first. Raises NotFound and Conflict.
     """
     number = to if to is not None else before
     if number is None:
@@ -128,19 +127,17 @@ def choose(
     json = (entry.after or entry.before) if to is not None else entry.before
     if not json:
         raise NotFound(f"revision {entry.revision} created {label}, so there is nothing before it: delete it instead")
-    if entry.key.kind == APPLICATION_KIND and entry.reason != DELETED and _holds_unreleased_edit(json):
+    if entry.key.kind != APPLICATION_KIND or is_deleted_application(entry):
+        return entry, json
+    live = stored.json if (stored := view.stored(*entry.key)) else b""
+    outcome = next((each.before for each in entries if each.revision > entry.revision), live)
+    if (released := released_version(json, outcome if json == entry.after else b"", view)) is None:
+        name, namespace = entry.key.name, entry.key.namespace
         raise Conflict(
-            f"{label} was not reverted, because that version has an edit that was never released: "
-            f"use `orchestr8 rollback app/{quote(entry.key.name)} -n {entry.key.namespace}`"
+            f"{label} was not reverted, because the history does not show that this version was ever released: "
+            f"use `orchestr8 rollback app/{quote(name)} -n {namespace}`, or deploy it yourself"
         )
-    return entry, json
-
-
-def _holds_unreleased_edit(json: bytes) -> bool:
-    """The revert would release it in the name of the user who reverts."""
-    document = msgspec.json.decode(json)
-    release = convert_or_default(document.get("status"), ApplicationStatus).current_release
-    return bool(release and release.generation == document["metadata"].get("generation") and release.phase != SUCCEEDED)
+    return entry, released
 
 
 def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> HistoryEntry:

@@ -14,7 +14,6 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
@@ -30,9 +29,10 @@ from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, restored_source
-from orchestr8.master.history.entry import DELETED, HistoryEntry
+from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
+from orchestr8.master.history.released_specs import is_deleted_application
 from orchestr8.master.history.rescue import rescuable_claim, without_deletion
 from orchestr8.master.history.revert import (
     RevertPlan,
@@ -199,7 +199,7 @@ class _HistoryRequest:
             names = names_of(_CLAIM, self._deps.store.view())
             self._call.require(required_permission("create", names, self._subject))  # as for a claim that is gone
             return plan_rescue(claim, self._deps.store.view())
-        entry, json = choose(self.revisions(), self._label, to=to, before=before)
+        entry, json = choose(self.revisions(), self._label, self._deps.store.view(), to=to, before=before)
         # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
         view, trash = self._deps.store.view(), TrashSurvey()
         if (query := trash_query(entry, json)) is not None:
@@ -219,7 +219,7 @@ class _HistoryRequest:
     async def preview(self) -> dict[str, Any]:
         """Return the plan with each step's diff and the result of its server-side dry run."""
         plan, steps, shown_bytes = await self._plan(), [], 0
-        if _is_deleted_application(plan.entry):
+        if is_deleted_application(plan.entry):
             return {"rewindTo": plan.entry.time, "steps": [], "notes": []}
         for step in plan.steps:
             await self._slice.pause_if_due()
@@ -248,6 +248,8 @@ class _HistoryRequest:
         deadline = trio.current_time() + _WORK_SECONDS
         for _ in range(_ATTEMPTS):
             plan = await self._plan()
+            if is_deleted_application(plan.entry):
+                raise Conflict(f"{self._label} was deleted, so only a rewind to {plan.entry.time} brings it back")
             if await plan.digest(self._pause) != self._query.text("plan"):
                 raise Conflict(f"{self._label} has changed since the diff was shown: review it again")
             if not plan.steps:
@@ -305,12 +307,6 @@ class _HistoryRequest:
             await deps.store.read_barrier()
             return 409, error.message
         return 200, ""
-
-
-def _is_deleted_application(entry: HistoryEntry) -> bool:
-    """Its objects have the user's edits, so a rewind without data restores them, and the leader adopts them."""
-    is_deletion = (entry.key.kind, entry.reason) == (APPLICATION_KIND, DELETED)
-    return is_deletion and bool(msgspec.json.decode(entry.before).get("status", {}).get("workloads"))
 
 
 def _describe_step(step: RevertStep) -> dict[str, str]:

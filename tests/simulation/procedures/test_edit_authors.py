@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import itertools
 import json
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
@@ -135,6 +136,56 @@ async def test_a_failed_edit_is_not_released_by_the_next_user(tmp_path, autojump
             await cluster.attempt(line)
             await outcome(cluster)
             assert not has_released_kims_fields(cluster), line
+
+
+async def revisions(cluster):
+    path = "/orchestr8/v1/history/revisions?resource=applications.ops.orchestr8.io&namespace=default&name=shop"
+    return sorted(each["revision"] for each in json.loads(await cluster.run(f"get --raw '{path}'"))["entries"])
+
+
+@pytest.mark.parametrize("next_edit", [{"replicas": 2}, {"attempt": 1}, None], ids=["release", "no release", "none"])
+@pytest.mark.parametrize("entrance", ["edit", "deploy"])
+async def test_no_revert_releases_the_fields_of_a_failed_release(tmp_path, autojump_clock, entrance, next_edit):
+    async with team(tmp_path) as cluster:
+        if entrance == "edit":
+            await fail_kims_edit(cluster)
+        else:
+            await cluster.fail(deploy(cluster, "kim", f"--release-command 'exit 1' {KIM}"))
+            await outcome(cluster)
+        if next_edit:
+            await cluster.run(patch(**next_edit))
+            await outcome(cluster)
+        await cluster.run("label app shop team=sales")
+        refusals = 0
+        for revision, option in itertools.product(await revisions(cluster), ("--to-revision", "--before")):
+            result = await cluster.attempt(f"revert app/shop {option} {revision} --yes")
+            refusals += "was ever released" in " ".join(result.output.split())
+            await outcome(cluster)
+            images = [each.spec.parameters.get("image") for each in operations_in(cluster.view)]
+            assert repr(images).count("kim") == 1, (option, revision)
+        assert refusals and served(cluster)[0] == "v1"
+
+
+async def test_revert_returns_to_each_version_that_was_released(tmp_path, autojump_clock):
+    async with team(tmp_path) as cluster:
+        await cluster.run(patch(KIM, source={"image": cluster.push("registry.test/shop:v2")}))
+        await outcome(cluster)
+        for version in ("v3", "v4"):
+            await cluster.run(deploy(cluster, version, KIM))
+            await outcome(cluster)
+        for revision, version in zip((await revisions(cluster))[-3:], ("v2", "v3", "v4"), strict=True):
+            await cluster.run(f"revert app/shop --to-revision {revision} --yes")
+            await outcome(cluster)
+            assert served(cluster) == [version]
+
+
+async def test_a_deleted_application_that_never_ran_is_not_released_by_a_revert(tmp_path, autojump_clock):
+    async with team(tmp_path, first="") as cluster:
+        await cluster.fail(deploy(cluster, "kim", f"--release-command 'exit 1' {KIM}"))
+        await outcome(cluster)
+        await cluster.run("delete app shop")
+        assert "was ever released" in " ".join((await cluster.attempt("revert app/shop --yes")).output.split())
+        assert shop(cluster) is None
 
 
 @pytest.mark.parametrize("retry", ["author", "revoked author", "other user", "author of 0.3.0"])

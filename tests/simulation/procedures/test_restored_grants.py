@@ -12,6 +12,7 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Query, Request
+from orchestr8.master.history import revert
 from orchestr8.master.policy.host_names.approvals import is_approved
 from orchestr8.master.policy.host_names.claims import claims_of
 from orchestr8.master.policy.host_names.records import read_records
@@ -83,7 +84,7 @@ async def test_earlier_approvals_return_and_none_is_added(tmp_path, autojump_clo
         assert approvals(cluster) == {"/approved": keeps_approval, "/refused": False}
 
 
-async def test_revert_of_an_application_lends_no_permissions(tmp_path, autojump_clock):
+async def test_revert_of_an_application_lends_no_permissions(tmp_path, autojump_clock, monkeypatch):
     async def revert_last_edit(choice=""):
         query = f"resource=applications.ops.orchestr8.io&namespace=default&name=shop{choice}"
         path = "/orchestr8/v1/history/revert"
@@ -111,6 +112,8 @@ async def test_revert_of_an_application_lends_no_permissions(tmp_path, autojump_
         revision = await edit(hosts=["bank.test"])
         await cluster.wait_for("it fails", lambda: not unfinished_requests(cluster.view))
         await edit(hosts=None)
-        assert "an edit that was never released" in (await cluster.attempt("revert app/shop --yes")).output
+        assert "was ever released" in (await cluster.attempt("revert app/shop --yes")).output
         assert (await settled_spec(cluster)).hosts == ()
+        assert "was ever released" in (await cluster.attempt(f"revert app/shop --to-revision {revision} --yes")).output
+        monkeypatch.setattr(revert, "released_version", lambda json, *_: json)  # as if it had run before the bank came
         assert "would serve bank.test with your permissions" in (await revert_last_edit(f"&to={revision}"))["problem"]
