@@ -161,6 +161,22 @@ class SpecOnlyOptions(_Fields, frozen=True):
         return msgspec.structs.replace(spec, updates=self.updates, deleted_data=self.deleted_data)
 
 
+class PendingOptions(_Fields, frozen=True):
+    """The changes that apply if the release ``operation`` succeeds. It is "" until a followed branch has started it.
+
+    An edit sets all ``options``, and a deploy only the ``updates`` that it names.
+    """
+
+    operation: str = ""
+    options: SpecOnlyOptions | None = None
+    updates: UpdateOptions = UpdateOptions()
+
+    def applied_to(self, earlier: SpecOnlyOptions) -> SpecOnlyOptions:
+        base, named = self.options or earlier, msgspec.structs.asdict(self.updates)
+        updates = msgspec.structs.replace(base.updates, **{name: e for name, e in named.items() if e is not None})
+        return msgspec.structs.replace(base, updates=updates)
+
+
 class ReleaseSummary(_Fields, frozen=True):
     """A copy of the operation, which is deleted after two days. ``generation`` is that of the edit that started it."""
 
@@ -222,7 +238,7 @@ class ApplicationStatus(_Fields, frozen=True):
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``active_options`` apply instead of the spec's, which belong to an edit or a deploy that has not succeeded.
-    ``pending_options`` replace them if the running release succeeds.
+    ``pending_options`` has the changes of the unfinished releases, oldest first.
     ``known_databases`` includes those that were deleted while the workloads use them.
     ``updater`` is the encrypted user as whom new digests are released.
     ``released_versions`` has digests of the images that releases have given each workload, newest first.
@@ -255,7 +271,7 @@ class ApplicationStatus(_Fields, frozen=True):
     held_for: str = ""
     kept_options: str = ""
     active_options: SpecOnlyOptions | None = None
-    pending_options: SpecOnlyOptions | None = None
+    pending_options: tuple[PendingOptions, ...] = ()
     released_versions: dict[str, str] = {}
 
     @property

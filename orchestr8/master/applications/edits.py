@@ -21,6 +21,7 @@ from orchestr8.api.application import (
     ApplicationSource,
     ApplicationSpec,
     BuildOptions,
+    PendingOptions,
     ReleaseSummary,
     SpecOnlyOptions,
 )
@@ -175,7 +176,8 @@ class _ApplicationWrite:
             status = replace(status, current_release=release or status.current_release)
             writer = sealed_writer(view := self._deps.store.view(), app)
             own, active = self._own_options, SpecOnlyOptions.of(self._observe().spec)
-            status = replace(status, active_options=active if release else own, pending_options=release and own)
+            pending = (PendingOptions(release.operation, own),) if release and own else ()
+            status = replace(status, active_options=active if release else own, pending_options=pending)
             if own and own.updates.every_seconds and writer and not writer.is_revert:
                 status = replace(status, updater=concealed_updater(view, app, writer.owner, self._deps.names.uid()))
             if release and release.phase == PENDING:

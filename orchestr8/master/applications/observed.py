@@ -22,6 +22,7 @@ from orchestr8.api.application import (
     Application,
     ApplicationSpec,
     ApplicationStatus,
+    PendingOptions,
     ReleaseSummary,
     SpecOnlyOptions,
     UpdateOptions,
@@ -91,18 +92,29 @@ class ObservedApplication(ApplicationMembers):
 
     @property
     def updates(self) -> UpdateOptions:
-        """Return the options for a release and its watch. Those of an edit already apply to its own release."""
-        app = find_application(self.view, self.namespace, self.name)
-        return (app.status.pending_options or app.active_options).updates if app else UpdateOptions()
+        """Return the options for the running release and for a watch. New ones already apply to their own release."""
+        released, pending = self.options
+        is_running = pending and pending[0].operation in ("", *(each.name for each in self.unfinished[:1]))
+        return (pending[0].applied_to(released) if is_running else released).updates
 
-    def _released_options(self) -> SpecOnlyOptions:
-        """Only the Application holds these options, so no rollback changes them, and no clone inherits them."""
-        app = find_application(self.view, self.namespace, self.name)
-        if app is None or not (self.workloads or self.source or app.status.version):
-            return SpecOnlyOptions()
-        pending = app.status.pending_options
-        release = self._with_releases(app).current_release if pending else None
-        return pending if pending and release and release.phase == SUCCEEDED else app.active_options
+    @cached_property
+    def options(self) -> tuple[SpecOnlyOptions, tuple[PendingOptions, ...]]:
+        """Return the options of the successful releases, and the changes of the unfinished ones.
+
+        Only the Application holds these options, so no rollback changes them, and no clone inherits them.
+        """
+        if (app := find_application(self.view, self.namespace, self.name)) is None:
+            return SpecOnlyOptions(), ()
+        released, pending = app.active_options, list[PendingOptions]()
+        if app.status.pending_options and (current := self._with_releases(app).current_release):
+            phases = {each.name: each.status.phase for each in self.releases} | {current.operation: current.phase}
+            for each in app.status.pending_options:
+                operation = each.operation or current.operation
+                if (phase := phases.get(operation, CANCELLED)) == SUCCEEDED:
+                    released = each.applied_to(released)
+                elif phase not in FINAL_PHASES:
+                    pending.append(replace(each, operation=operation))
+        return released if self.workloads or self.source or app.status.version else SpecOnlyOptions(), tuple(pending)
 
     @cached_property
     def spec(self) -> ApplicationSpec:
@@ -130,13 +142,13 @@ class ObservedApplication(ApplicationMembers):
             spec = replace(
                 spec, hosts=served_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress)))
             )
-        spec = self._released_options().put_into(spec)
+        spec = self.options[0].put_into(spec)
         return with_branch(spec, self.branch) if self.branch else spec
 
     def status(self, app: Application, now: dt.datetime) -> ApplicationStatus:
         status = self._with_releases(app)
-        if status.pending_options and status.current_release and status.current_release.phase in FINAL_PHASES:
-            status = replace(status, active_options=self._released_options(), pending_options=None)
+        if status.pending_options:
+            status = replace(status, active_options=self.options[0], pending_options=self.options[1])
         if status.active_options == SpecOnlyOptions.of(app.spec):
             status = replace(status, active_options=None)
         verdict, hosts = self._health(status, now), {host for e in self.labelled(Ingress) for host in served_hosts(e)}

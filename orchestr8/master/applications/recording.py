@@ -6,7 +6,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from orchestr8.api.application import RELEASING, Application, ReleaseSummary, SpecOnlyOptions
+from orchestr8.api.application import RELEASING, Application, PendingOptions, ReleaseSummary, SpecOnlyOptions
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import PENDING, Operation
 from orchestr8.applications.edited_fields import WHOLE_SPEC, changed_fields
@@ -51,21 +51,27 @@ def completed_request(view: View, request: ReleaseRequest, user: Identity) -> Re
     """Return the request with the options that it inherits. Raises Forbidden if the user could run no update."""
     request = _with_kept_options(view, request, user)
     seen = ObservedApplication(view, request.application.namespace, request.application.name)
-    updates = with_earlier_values(request.updates, _inherited_options(seen, user.user).updates)
-    if updates.every_seconds and is_recorded(request):
+    if is_recorded(request) and _may_poll(seen, _own_options(seen, request, user.user)):
         check_may_run_updates(view, user, request.application.namespace)
     return request
 
 
-def _inherited_options(seen: ObservedApplication, user: str) -> SpecOnlyOptions:
-    """Only its author inherits the options of a running edit, or of a first release that has created no workload."""
-    app = find_application(seen.view, seen.namespace, seen.name)
+def _may_poll(seen: ObservedApplication, own: PendingOptions) -> bool:
+    """Return whether automatic updates can be on after this release, whichever of the earlier ones succeed."""
+    released, earlier = seen.options
+    possible = (released, *(each.applied_to(released) for each in earlier))
+    return any(own.applied_to(each).updates.every_seconds for each in possible)
+
+
+def _own_options(seen: ObservedApplication, request: ReleaseRequest, user: str) -> PendingOptions:
+    """Only its author inherits the options of a running release, or of a first one that has created no workload."""
+    app, inherited = find_application(seen.view, seen.namespace, seen.name), PendingOptions()
     if app and (writer := sealed_writer(seen.view, app)) and writer.owner.is_same_user(user, seen.view):
         if seen.unfinished and app.status.pending_options:
-            return app.status.pending_options
-        if not seen.workloads and WHOLE_SPEC in (writer.fields or ()):
-            return SpecOnlyOptions.of(app.spec)
-    return SpecOnlyOptions.of(seen.spec)
+            inherited = app.status.pending_options[-1]
+        elif not seen.workloads and WHOLE_SPEC in (writer.fields or ()):
+            inherited = PendingOptions(options=SpecOnlyOptions.of(app.spec))
+    return replace(inherited, updates=with_earlier_values(request.updates, inherited.updates))
 
 
 def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> ReleaseRequest:
@@ -122,7 +128,8 @@ def record_step(
     metadata = ObjectMeta(name=options.name, namespace=options.namespace, uid=own_uid, creation_timestamp=created)
     app = find_application(view, options.namespace, options.name) or Application.new(metadata)
     seen, kept = ObservedApplication(view, options.namespace, options.name), ""
-    spec = _inherited_options(seen, user.user).put_into(seen.spec)
+    own, (released, earlier) = _own_options(seen, request, user.user), seen.options
+    spec = own.applied_to(released).put_into(seen.spec)
     if not seen.source and (options.origin or options.image != seen.image or not seen.workloads):
         project = request.project.name if request.project else ""
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
@@ -135,10 +142,12 @@ def record_step(
     status = status if seen.workloads else replace(status, version="")
     spec = synchronized(app.spec, with_options(spec, request))
     # No undo takes these options back, so they apply only once the release has succeeded.
-    active, own = SpecOnlyOptions.of(seen.spec), SpecOnlyOptions.of(spec)
-    status = replace(status, active_options=None, pending_options=None)
-    status = status if own == active else replace(status, active_options=active, pending_options=own)
-    if spec.updates.every_seconds:
+    pending = (*(each for each in earlier if each.operation), replace(own, operation=operation.name))
+    if earlier or SpecOnlyOptions.of(spec) != released:
+        status = replace(status, active_options=released, pending_options=pending)
+    else:
+        status = replace(status, active_options=None, pending_options=())
+    if _may_poll(seen, own):
         status = replace(status, updater=concealed_updater(view, app, user, uid))
     assert created is not None
     changed = app.with_status(status).with_observed_spec(spec).with_readiness(created)

@@ -16,11 +16,11 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.sources.branches import GitCheckout
 from orchestr8.master.sources.release_history import KEPT_CAUSE
-from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.concealment import reveal
 from orchestr8.problems import CrashLog
 from orchestr8.util.log_excerpt import EXCERPT_READ_BYTES
@@ -76,9 +76,8 @@ class ReleaseSession(RequesterApi):
 
     @property
     def follows_images(self) -> bool:
-        app = find_application(self.view, self.namespace, self.name)
-        options = app and (app.status.pending_options or app.active_options)
-        return bool(self.request.updates.every_seconds or (options and options.updates.every_seconds))
+        updates = ObservedApplication(self.view, self.namespace, self.name).updates
+        return bool(self.request.updates.every_seconds or updates.every_seconds)
 
     async def pause(self, step: str, seconds: float = _POLL_SECONDS, *, is_failing: bool = False) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""

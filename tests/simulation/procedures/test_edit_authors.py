@@ -12,7 +12,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from orchestr8.api.application import API_VERSION
+from orchestr8.api.application import API_VERSION, UpdateOptions
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.master.access import application_writers
@@ -380,6 +380,35 @@ async def test_updates_of_a_failed_deploy_never_start(tmp_path, autojump_clock, 
         await outcome(cluster)
         options = shop(cluster).spec.updates
         assert (options.every_seconds, options.watch_seconds) == (None, None if is_first else 60)
+
+
+@pytest.mark.parametrize(("first", "second"), [(0, 0), (0, 1), (1, 0)])
+@pytest.mark.parametrize("entrance", ["edit", "deploy"])
+async def test_each_queued_release_keeps_its_update_options_if_it_succeeds(
+    tmp_path, autojump_clock, entrance, first, second
+):
+    async with team(tmp_path, first="") as cluster:
+        await cluster.run("create rolebinding bo --clusterrole orchestr8:developer --user bo")
+        move(cluster, 1)
+        await cluster.run(f"deploy --image {TAG} --watch 1m")
+        command, clients = f"sleep 20; exit {first}", []
+        if entrance == "edit":
+            updates = {"everySeconds": 60, "watchSeconds": 120}
+            await cluster.run(patch("--as bo", env={"BO": "1"}, releaseCommand=command, updates=updates))
+        else:
+            options = f"-e BO=1 --every 1m --watch 2m --release-command '{command}' --as bo"
+            clients.append(cluster.start(f"deploy --image {TAG} {options}"))
+        await cluster.wait_for("the command runs", lambda: running_commands(cluster))
+        # Otherwise the updates would release Kim's image in Bo's name.
+        assert "every automatic update would fail" in await cluster.fail(deploy(cluster, "kim", KIM), 5)
+        options = f"-e ANN=1 --min-age 1s --watch 1m --release-command 'exit {second}'"
+        clients.append(cluster.start(f"deploy --image {TAG} {options}"))
+        for each in clients:
+            await each.result()
+        await outcome(cluster)
+        watch_seconds = 120 if second and not first else 60
+        expected = UpdateOptions(None if first else 60, None if second else 1, watch_seconds)
+        assert shop(cluster).spec.updates == shop(cluster).updates == expected
 
 
 async def test_updates_pause_30_days_after_their_owners_last_login(tmp_path, autojump_clock):

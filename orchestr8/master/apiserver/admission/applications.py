@@ -69,10 +69,11 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     is_held = stored and (stored.status.held_for or stored.has_new_spec)
     dropped = [each for each in ("source", "previews", "rehearse") if is_held and not touches(fields, each)]
     active = stored.active_options if stored else SpecOnlyOptions()
-    pending = stored.status.pending_options if stored else None  # they may apply by the time of this edit's release
+    pending = stored.status.pending_options if stored else ()  # they may apply by the time of this edit's release
+    possible = (spec,) if fields & _POLLING_FIELDS else (active, *(each.applied_to(active) for each in pending))
     if is_revert := ACTING_REVERT in context.identity.extra:
         _check_revert(request, spec, old or ApplicationSpec())
-    elif (spec if fields & _POLLING_FIELDS else pending or active).updates.every_seconds:
+    elif any(each.updates.every_seconds for each in possible):
         check_may_run_updates(view, context.identity, namespace)
     check_may_release(view, context.identity, namespace, stored.spec if stored else ApplicationSpec(), spec, dropped)
     add_warnings(f"{each} will no longer be served" for each in sorted(before - after))
