@@ -11,6 +11,7 @@ from orchestr8.api.storage.volume import HOST_PROVISIONER, PROVISIONED_BY, Persi
 
 HOST_CLASS = "host-directory"
 HOST_DIRECTORY = "orchestr8.io/host-directory"  # claim annotation: the path. It stays when the data moves to a class
+HOST_PATH_MISSING = "HostPathMissing"  # the reason of a problem: a pod waits for files that only a node had
 HAS_FILES = "orchestr8.io/host-directory-has-files"  # claim annotation: the directory had data when it was claimed
 CONFINED_TO = "orchestr8.io/host-path-prefix"  # volume annotation: the entry of hostPathPrefixes that allowed the path
 

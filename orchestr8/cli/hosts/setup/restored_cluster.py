@@ -16,6 +16,7 @@ from urllib.parse import quote
 from orchestr8.api.cluster.node import AWAITS_HOST
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
+from orchestr8.api.storage.host_directory import HOST_PATH_MISSING
 from orchestr8.api.storage.unprotected_data import UnprotectedData, unprotected_in
 from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
 from orchestr8.applications.boundary import application_of
@@ -37,7 +38,7 @@ _STALL_SECONDS = 300.0
 _LOST_SECONDS = 30.0  # replaces _STALL_SECONDS if waiting cannot help
 _ABSENT_SECONDS = 120.0  # as long as a volume waits for its own node
 _TRIES = 5
-_STATUS_PATH = "/orchestr8/v1/status"
+_STATUS_PATH, _PROBLEMS_PATH = "/orchestr8/v1/status", "/orchestr8/v1/problems"
 _REPLACEABLE_OWNERS = ("ReplicaSet", "ReplicationController", "Job")  # two pods of a StatefulSet could share a disk
 _HINT = "fix the problems above; the restore continues by itself, and repeating this command waits for it again"
 
@@ -64,7 +65,7 @@ def wait_until_serving(cluster: Cluster) -> None:
                 copies |= {each["name"]: each for each in cluster.api.get(CLONES_PATH)["items"]}
                 production = _active_namespaces(cluster) - copies.keys()
                 delays = [*_data_delays(cluster, production), *_image_delays(cluster, copies)]
-                delays += _workload_delays(cluster, production)
+                delays += _workload_delays(cluster, production, now - started_at)
                 delays += _missing_claims(cluster, production) if delays else ()
                 sites = [] if delays else list(_check_sites(cluster, production))
                 delays += [_Delay(f"{url} is not served: {problem}") for url, _, problem in sites if problem]
@@ -190,12 +191,17 @@ def _image_delays(cluster: Cluster, copies: Collection[str]) -> Iterator[_Delay]
             yield _Delay("an image in use is missing")
 
 
-def _workload_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
+def _workload_delays(cluster: Cluster, namespaces: Collection[str], waited_seconds: float) -> Iterator[_Delay]:
     """Yield the workloads without a ready pod. There may be fewer hosts than before, and no room for every replica."""
+    may_return = waited_seconds < _ABSENT_SECONDS and _absent_nodes(cluster)
+    problems = () if may_return else cluster.api.get(_PROBLEMS_PATH)["problems"]
+    lost = {each["hurts"]: each["cause"] for each in problems if each["reason"] == HOST_PATH_MISSING}
     for workload in (*_list(cluster, "statefulsets"), *_list(cluster, "deployments")):
         metadata, is_ready = workload["metadata"], workload.get("status", {}).get("readyReplicas")
         if metadata["namespace"] in namespaces and workload["spec"].get("replicas") and not is_ready:
-            yield _Delay(f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']} has no ready pod")
+            subject = f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']}"
+            cause = f": {lost[subject]}" if subject in lost else ""
+            yield _Delay(f"{subject} has no ready pod{cause}", is_lost=bool(cause))
 
 
 def _check_sites(cluster: Cluster, namespaces: Collection[str]) -> Iterator[tuple[str, SiteOwner, str]]:

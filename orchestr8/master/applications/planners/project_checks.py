@@ -11,7 +11,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
-from orchestr8.api.storage.volume import SELECTED_NODE, PersistentVolume, StorageClass, node_of
+from orchestr8.api.storage.volume import RESTORE_PENDING, SELECTED_NODE, PersistentVolume, StorageClass, node_of
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.names import PROJECT_LABEL
@@ -93,10 +93,12 @@ async def check_plan(api: RequesterApi, project: str, plan: ReleasePlan, live: _
             )
     for claim in (each for each in plan.shared if each["kind"] == CLAIM and object_key(each) not in live):
         _check_directory_is_unused(api.view, claim)
+    ready = {hostname_of(each) for each in api.view.list(Node) if each.is_ready}
     nodes = {
         ref.name or "": node_of(each)
         for each in api.view.list(PersistentVolume)
         if (ref := each.spec.claim_ref) and ref.namespace == api.namespace and each.status.phase == "Bound"
+        if node_of(each) in ready or RESTORE_PENDING not in each.metadata.annotations  # its restore follows the pods
     }
     hostnames = {each.metadata.name: hostname_of(each) for each in api.view.list(Node)}
     directories = {

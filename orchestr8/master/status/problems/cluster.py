@@ -25,6 +25,7 @@ from orchestr8.master.storage.health.availability import (
     RESTORE_PENDING,
     ROLLBACK_UNFINISHED,
     pod_data_problem,
+    pod_host_path_problem,
 )
 from orchestr8.master.storage.health.replication import WAITING
 from orchestr8.problems import Problem
@@ -46,6 +47,8 @@ def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
 
 
 def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
+    if pinned := pod_host_path_problem(view, pod):  # the restore of its claims waits for this too
+        return pinned
     workload = top_owner(view, pod)
     own = problem_of(pod, events_about(view, pod.metadata.uid), now, workload)
     own = own and explain_failed_pull(view, pod, workload, own)

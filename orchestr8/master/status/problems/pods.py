@@ -20,6 +20,7 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.closed_port import ClosedPort
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod
+from orchestr8.api.storage.host_directory import HOST_PATH_MISSING
 from orchestr8.master.status.problems.pod_remedies import (
     driver_remedy,
     manifest_remedy,
@@ -33,6 +34,7 @@ NODE_NOT_READY = "NodeNotReady"
 _CRASH_LOOP = "CrashLoopBackOff"
 _SETTLED_SECONDS = 60  # a container that has run this long is no longer considered to be crashing
 _MOUNT_FAILED = re.compile(r'MountVolume.SetUp failed(?: for (volume "[^"]*") )?:')
+_MISSING_PATH = re.compile(r"hostPath type check failed: (/.{0,300}?)(?: does not exist|: No such file)")
 _SLOW_SECONDS = 60  # a pod that takes longer to start, without reporting progress, is a problem
 _UNOBSERVED, _OUT_OF_MEMORY = "Unknown", "OOMKilled"
 _STOP_CODES = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
@@ -202,6 +204,10 @@ def _exit_problem(
 def _setup_problem(pod: Pod, workload: str, events: Sequence[Event], now: dt.datetime) -> Problem | None:
     """Return the problem of a pod that is waiting for its volumes, network or images."""
     message = pod.status.message or ""
+    if missing := _MISSING_PATH.search(message):
+        cause = f"it mounts {missing[1]}, which is missing on node {pod.spec.node_name}; no backup has those files"
+        remedy = f"put them there again on node {pod.spec.node_name}; the pod then starts automatically"
+        return _new_problem(pod, HOST_PATH_MISSING, cause, remedy)
     if message:
         reason = next((each.reason for each in _newest_first(events) if each.message == message), None)
         cause = _MOUNT_FAILED.sub(lambda match: f"{match[1] or 'a volume'} cannot be mounted:", message)

@@ -25,6 +25,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_backup, describe_restorable
+from orchestr8.master.storage.health.host_paths import lost_paths_problem, pinned_hostname
 from orchestr8.master.storage.health.replication import WAITING, waiting_problem
 from orchestr8.master.storage.health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.master.volume_rules import matching as rules
@@ -69,6 +70,25 @@ def pod_data_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
             hurts = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
             return msgspec.structs.replace(found.problem, cause=cause, hurts=hurts, pods=1)
     return None
+
+
+def pod_host_path_problem(view: View, pod: Pod) -> Problem | None:
+    """Return the problem of an unscheduled pod that needs the files of a node which cannot be used."""
+    return None if pod.spec.node_name or pod.has_finished else _pin_problem(view, pod)
+
+
+def restore_obstacle(view: View, volume: PersistentVolume) -> Problem | None:
+    """Return the problem of a pod that cannot follow the volume to another node, because it needs its node's files."""
+    claim = volume.spec.claim_ref
+    pods = _pods_by_claim(view).get((claim.namespace or "", claim.name or ""), ()) if claim is not None else ()
+    return next(filter(None, (_pin_problem(view, each) for each in pods)), None)
+
+
+def _pin_problem(view: View, pod: Pod) -> Problem | None:
+    if not (hostname := pinned_hostname(pod)):
+        return None
+    space = _node_spaces(view).get(hostname)
+    return lost_paths_problem(pod, _node_outage(space.node if space is not None else None)[0])
 
 
 def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> UnavailableData | None:
@@ -121,7 +141,8 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
         remedy = f"wait: {hostname} is rebooting as planned"  # a restore would lose the writes since the backup
     elif health.last is not None or reason == RESTORE_PENDING:
         restore_to = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE})
-        remedy = _restore_command(claimed, restore_to, reason, hostname)
+        obstacle = None if restore_to else restore_obstacle(view, volume)
+        remedy = _restore_command(claimed, restore_to, reason, hostname, obstacle)
         if health.last is None:
             remedy += "; if it has no backup and its node is lost, delete the claim and create it again, empty"
     elif reason == NODE_DOWN:
@@ -138,13 +159,15 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     return UnavailableData(problem if reason == RESTORE_PENDING else problem.as_outage(), restore_to)
 
 
-def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: str) -> str:
+def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: str, obstacle: Problem | None) -> str:
     remarks = {
         NODE_DOWN: f"or bring node {hostname} back, which keeps the writes since the backup",
         DATA_MISSING: "first check that the node's disk is mounted",
         RESTORE_PENDING: "only needed if the automatic restore does not start",
     }
     remark = remarks[reason] if node else "no ready node can take the volume: add one, or free up space"
+    if obstacle is not None:
+        remark = f"its pod also needs files of that node, so then: {obstacle.remedy}"
     return f"orchestr8 volume restore {claimed.arguments} --from latest --to {quote(node or 'NODE')}  # {remark}"
 
 

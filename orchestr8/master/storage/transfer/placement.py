@@ -42,7 +42,7 @@ from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.serving_nodes import node_serving
-from orchestr8.master.storage.health.availability import restore_node
+from orchestr8.master.storage.health.availability import restore_node, restore_obstacle
 from orchestr8.master.storage.listing import BoundClaim, find
 from orchestr8.master.storage.provisioning.new_volumes import placed_on
 from orchestr8.master.volume_rules import matching as rules
@@ -190,6 +190,11 @@ def check_has_newest_data(view: View, bound: BoundClaim) -> None:
 def _best_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> Node:
     """Return the node that `orchestr8 status` suggests. Raises BadRequest."""
     node = view.get(Node, "", restore_node(view, volume, features))
+    if node is None and (obstacle := restore_obstacle(view, volume)):
+        raise BadRequest(
+            f"{obstacle.hurts} can run on no other node: {obstacle.cause}. Choose a node for the volume with --to, "
+            f"and then: {obstacle.remedy}"
+        )
     if node is None:
         raise BadRequest(
             "no node is ready, schedulable and able to hold the volume: name one with --to to see what it lacks"

@@ -20,6 +20,7 @@ VOLUME = {
 }
 INGRESS = {"metadata": {"namespace": "shop"}, "spec": {"rules": [{"host": "shop.example.org"}]}}
 IMAGE = {"metadata": {"name": "built"}, "spec": {"names": ["localhost/shop/web:0123456789abcdef"]}}
+LOST_FILE = {"reason": "HostPathMissing", "hurts": "deployment shop/db", "cause": "it mounts a file"}
 LOST_VOLUME = {"persistentvolumes": [VOLUME], "events": [{"message": "no backup"}]}
 
 
@@ -34,7 +35,7 @@ def slept(monkeypatch):
 def cluster_with(objects, copies=(), **more_routes):
     objects = {"namespaces": [{"metadata": {"name": "shop"}}], **objects}
     routes = {"clones": {"items": copies}, "states": {"built": {"isCurrent": True, "reason": "ImageMissing"}}}
-    routes |= more_routes
+    routes |= {"problems": {"problems": objects.get("problems", ())}} | more_routes
 
     def select(plural, namespace, fieldSelector="", **query):
         return objects.get("restored" if fieldSelector == "reason=VolumeRestored" else plural, ())
@@ -52,6 +53,7 @@ def cluster_with(objects, copies=(), **more_routes):
         ({"deployments": [DATABASE]}, "has no ready pod", 300),
         ({"loadedimages": [IMAGE]}, "an image in use is missing", 300),
         ({"deployments": [DATABASE], "pods": [POD]}, "orchestr8 why pvc/data -n shop", 30),
+        ({"deployments": [DATABASE], "problems": [LOST_FILE]}, "has no ready pod: it mounts a file", 30),
         (LOST_VOLUME, "cannot be restored: no backup", 30),
     ],
 )

@@ -19,7 +19,7 @@ DOCTOR_ONLY = ("doctor/", "cli/")
 FROM_ELSEWHERE = """
     UpgradePaused UpgradeStopped DiskPressure MemoryPressure PIDPressure EncryptionImpossible NetworkNotPrepared
     ChangingOver FailedMount FailedCreatePodSandBox VolumeNotReady SlowDisk ClockSkew PortClosed LargePacketsLost
-    NoForwarding RuntimeNotReady BuildWaiting BuildBlocking
+    NoForwarding RuntimeNotReady BuildWaiting BuildBlocking HostPathMissing
 """
 # Phases, conditions and other capitalised words that the same modules compare with.
 NOT_REASONS = """

@@ -107,6 +107,14 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
             'volume "v" cannot be mounted: secret "s" not found',
             "",
         ),
+        *(
+            (
+                placed(waiting("ContainerCreating"), message=f"hostPath type check failed: /srv/a.ini{error}"),
+                "it mounts /srv/a.ini, which is missing on node w1; no backup has those files",
+                "put them there again on node w1",
+            )
+            for error in (" does not exist", ": No such file or directory")
+        ),
         (
             placed(waiting("ContainerCreating"), message="MountVolume.SetUp failed: No space left on device"),
             "No space left on device",
