@@ -5,6 +5,7 @@ Only those two transitions are stored. A new leader starts from the stored failu
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -70,6 +71,10 @@ class CheckRecord:
         pause = _FAILING_CHECK_SECONDS if self.failure else CHECK_SECONDS
         self.due_at = started + (pause if self._differs_since is None else RECHECK_SECONDS)
 
+    def suspect(self, since: float) -> None:
+        """Count a failed request that was no check of this site, and have a check confirm it at once."""
+        self._differs_since, self.due_at = since, min(self.due_at, since)
+
     def excuse(self, now: float) -> None:
         """Disregard a check that planned work has spoilt, or that has reached no proxy."""
         self._differs_since, self.due_at = None, now + _FAILING_CHECK_SECONDS
@@ -77,6 +82,15 @@ class CheckRecord:
 
 def _kind(failure: SiteFailure) -> tuple[str, bool]:
     return failure.reason, failure.is_partial
+
+
+def due_proxies(checked_at: Mapping[str, float], now: float) -> list[str]:
+    """Return the proxies to check now, so that none waits longer than a site, and few are checked at once."""
+    per_tick = math.ceil(len(checked_at) * RECHECK_SECONDS / CHECK_SECONDS)
+    oldest = sorted(checked_at, key=checked_at.__getitem__)
+    ticks_left = (round((checked_at[each] + CHECK_SECONDS - now) / RECHECK_SECONDS) for each in oldest)
+    backlog = max((number - per_tick * ticks for number, ticks in enumerate(ticks_left, 1)), default=0)
+    return oldest[: max(0, min(backlog, per_tick))]
 
 
 class RequestSample(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import datetime as dt
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
@@ -32,6 +32,7 @@ from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, dependent_hold
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.operation import DATABASE_UPGRADE, REWIND
 from orchestr8.api.operation import STORED_KIND as OPERATION_KIND
+from orchestr8.api.pods.pod import Pod
 from orchestr8.applications import site_check, site_health
 from orchestr8.applications.boundary import application_of
 from orchestr8.applications.site_check import ProxyResult
@@ -137,12 +138,14 @@ class _Watch:
 
     def __init__(self, key: _SiteKey, site: _Site, now: float) -> None:
         self.site, self.is_checking = site, False
-        self.proxy_turn = zlib.crc32(repr(key).encode())
-        first_at = now + self.proxy_turn % (site_health.CHECK_SECONDS - _TICK_SECONDS)  # spreads the checks
+        self._own_turn = zlib.crc32(repr(key).encode())
+        self.doubted_turn: int | None = None  # replaces its own turn until that proxy has answered
+        first_at = now + self._own_turn % (site_health.CHECK_SECONDS - _TICK_SECONDS)  # spreads the checks
         self.checks = CheckRecord(
             site.failure(of_requests=False), now if site.failures or site.has_outage else first_at
         )
         self.requests = RequestRecord(key[1], site.failure(of_requests=True), now)
+        self.suspected: tuple[int, float] | None = None  # the turn of a proxy that has failed for the site, and when
 
     def follow(self, site: _Site, now: float) -> None:
         before, self.site = self.site, site
@@ -155,6 +158,23 @@ class _Watch:
         # The errors of these periods have a known cause, and must not outlast it.
         if not site.is_judged or site.has_outage or (self.checks.failure and not self.checks.failure.is_partial):
             self.requests.reset()
+        if self.suspected and not self.is_checking:  # a check through another proxy would clear the suspicion
+            if not self.checks.is_suspect:
+                self.doubted_turn = self.suspected[0]
+                self.checks.suspect(self.suspected[1])
+            self.suspected = None
+
+    @property
+    def proxy_turn(self) -> int:
+        return self._own_turn if self.doubted_turn is None else self.doubted_turn
+
+    def end_turn(self) -> None:
+        if not self.checks.is_suspect:
+            self._own_turn, self.doubted_turn = self._own_turn + (self.doubted_turn is None), None
+
+    @property
+    def can_test_proxies(self) -> bool:
+        return self.site.is_judged and not (self.checks.is_suspect or self.site.has_outage or self.site.health == DOWN)
 
     @property
     def failures(self) -> tuple[SiteFailure, ...]:
@@ -165,17 +185,22 @@ class _SiteChecker:
     def __init__(self, deps: FeatureDeps) -> None:
         self._deps = deps
         self._watches: dict[_SiteKey, _Watch] = {}
+        self._proxies_checked_at: dict[str, float] = {}  # by the pod's UID
+        self._site_turn = 0
 
     async def run(self, _: StartedJob) -> None:
-        self._watches = {}
+        self._watches, self._proxies_checked_at = {}, {}
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read_requests)
             while True:
                 view, now = self._deps.store.view(), trio.current_time()
                 self._follow(view.derived(_SITE_KINDS, _find_sites), now)
-                for key, watch in self._due(now):
+                due = list(self._due(now))
+                for key, watch in due:
                     watch.is_checking = True
                     nursery.start_soon(self._check, key, watch)
+                for turn, proxy, key in self._unchecked_proxies(serving_proxies(view), due, now):
+                    nursery.start_soon(self._check_proxy, turn, proxy, key, self._watches[key])
                 for namespace, host in view.derived(_SITE_KINDS, _unserved_outages):
                     await end_outage(self._deps, namespace, host)
                 await trio.sleep_until(next_tick(_TICK_SECONDS))
@@ -200,6 +225,33 @@ class _SiteChecker:
                 free, running[key[0]] = free - 1, running[key[0]] + 1
                 yield key, watch
 
+    def _unchecked_proxies(
+        self, proxies: Sequence[Pod], started: Iterable[tuple[_SiteKey, _Watch]], now: float
+    ) -> Iterator[tuple[int, Pod, _SiteKey]]:
+        """Yield each proxy that the sites' own checks have left out for too long, with its turn and a working site."""
+        turns = {each.metadata.uid: turn for turn, each in enumerate(proxies)}
+        self._proxies_checked_at = checked_at = {uid: self._proxies_checked_at.get(uid, now) for uid in turns}
+        for watch in (watch for _, watch in started if proxies and watch.can_test_proxies):
+            checked_at[proxies[watch.proxy_turn % len(proxies)].metadata.uid] = now
+        due = site_health.due_proxies(checked_at, now) if len(proxies) > 1 else ()
+        working = [key for key, watch in self._watches.items() if watch.can_test_proxies] if due else ()
+        for uid in due if working else ():
+            checked_at[uid], self._site_turn = now, self._site_turn + 1
+            yield turns[uid], proxies[turns[uid]], working[self._site_turn % len(working)]
+
+    async def _check_proxy(self, turn: int, proxy: Pod, key: _SiteKey, watch: _Watch) -> None:
+        with ErrorBoundary("the check of a proxy", site="/".join(key)):
+            started = trio.current_time()
+            result = await check_site(self._deps, proxy, key[1], has_tls=watch.site.has_tls)
+            if result != site_check.UNREACHABLE and not site_health.has_answered(result) and watch.can_test_proxies:
+                watch.suspected = turn, started
+
+    def _share_failure(self, turn: int) -> None:
+        """Have the next check of each working site ask the proxy that has failed for another site."""
+        for watch in self._watches.values():
+            if watch.can_test_proxies and not watch.is_checking:
+                watch.doubted_turn = turn
+
     async def _check(self, key: _SiteKey, watch: _Watch) -> None:
         with ErrorBoundary("the check of a site", site="/".join(key)):
             site, started = watch.site, trio.current_time()
@@ -214,8 +266,11 @@ class _SiteChecker:
                 hangs = site_check.NO_RESPONSE in results.values()
                 is_held = hangs and (was_held or _may_be_held(self._deps.store.view(), key[0]))
                 patience = site_health.CONFIRM_SECONDS + HOLD_SECONDS_MAX * (is_held or not is_judged)
+                before = watch.checks.failure
                 watch.checks.add(found, started, trio.current_time(), patience)
-            watch.proxy_turn += not watch.checks.is_suspect
+                if before is None and watch.checks.failure and watch.checks.failure.is_partial:
+                    self._share_failure(watch.proxy_turn)
+            watch.end_turn()
             if site.has_outage and results and found is None:
                 with suppress(Orchestr8Error):  # the next check tries again
                     await end_outage(self._deps, *key)

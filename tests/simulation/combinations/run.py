@@ -114,7 +114,7 @@ def run(
 
 
 @asynccontextmanager
-async def owned_cluster(scenario: Scenario, home: Path, masters: int) -> AsyncIterator[Owner]:
+async def owned_cluster(scenario: Scenario, home: Path, masters: int, workers: int = 2) -> AsyncIterator[Owner]:
     """Run a cluster that has the models, but no applications yet."""
     owners: list[Owner] = []
 
@@ -124,7 +124,7 @@ async def owned_cluster(scenario: Scenario, home: Path, masters: int) -> AsyncIt
             control = functools.partial(_reboot_on_request, owners[0], worker)
             worker.host_services.append(RpcService(HOST_CONTROL.answered_by(control)))
 
-    async with simulated_cluster(home, scenario.setup.seed, masters, prepare):
+    async with simulated_cluster(home, scenario.setup.seed, masters, prepare, workers):
         yield owners[0]
 
 

@@ -193,6 +193,7 @@ async def simulated_cluster(
     seed: int = FIRST_SEED + 1,
     masters: int = 3,
     prepare: Callable[[SimulatedCluster, pytest.MonkeyPatch], object] = lambda cluster, monkeypatch: None,
+    workers: int = 2,
 ) -> AsyncIterator[SimulatedCluster]:
     """Run a cluster for the duration of the block.
 
@@ -200,13 +201,13 @@ async def simulated_cluster(
     """
     with pytest.MonkeyPatch.context() as monkeypatch:
         async with trio.open_nursery() as nursery:
-            world = World(seed, nursery, masters=masters, workers=2)
+            world = World(seed, nursery, masters=masters, workers=workers)
             cluster = SimulatedCluster(world, home, monkeypatch)
             prepare(cluster, monkeypatch)
             await world.start()
             await cluster.wait_for("a master has set up the cluster", lambda: key_sync.may_publish(cluster.view))
             await _publish_recovery_key(world)
-            await cluster.wait_for("the workers have joined", lambda: len(cluster.view.stored_list("Node")) == 2)
+            await cluster.wait_for("the workers have joined", lambda: len(cluster.view.stored_list("Node")) == workers)
             await cluster.run("wait node --all --for condition=Ready")
             yield cluster
             nursery.cancel_scope.cancel()

@@ -13,6 +13,7 @@ import trio
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.cli.output.failures import TIMED_OUT
+from orchestr8.master.applications.site_checks import _SiteChecker
 from orchestr8.master.state.application_members import find_application
 from orchestr8.pki import ca, certificates
 from orchestr8.worker.agent.host.volumes.base import FreeSpace
@@ -86,8 +87,8 @@ class Sites:
 
 
 @asynccontextmanager
-async def two_sites(tmp_path, masters=1):
-    async with owned_cluster(Scenario(1, 20, ()), tmp_path, masters) as owner:
+async def two_sites(tmp_path, masters=1, workers=2):
+    async with owned_cluster(Scenario(1, 20, ()), tmp_path, masters, workers) as owner:
         await owner.cluster.run(f"database create postgres {DATABASE} --version 15 --storage-class disk")
         for site in (SHOP, WIKI):
             line = descriptions.deploy_command(owner.images, site, owner.images.new_version(site.app))
@@ -319,19 +320,27 @@ async def test_a_dead_host_is_the_cause_and_its_pods_do_not_count_as_running(tmp
         await sites.recovers()
 
 
-async def test_one_broken_proxy_degrades_the_sites(tmp_path, autojump_clock):
-    async with two_sites(tmp_path) as sites:
-        proxies = sites.owner.proxies
-        request, broken = proxies.request, proxies.running()[0]
+@pytest.mark.parametrize("hangs", [False, True], ids=["503", "hang"])
+async def test_one_broken_proxy_among_many_degrades_the_sites(tmp_path, autojump_clock, hangs):
+    async def fail_on_one(proxy, host, *arguments, **options):
+        asked.append(proxy)
+        if proxy is not broken:
+            return await request(proxy, host, *arguments, **options)
+        return await hang("") if hangs else "503"
 
-        async def fail_on_one(proxy, host, *arguments, **options):
-            return "503" if proxy is broken else await request(proxy, host, *arguments, **options)
-
-        proxies.request = fail_on_one
-        await trio.sleep(60)  # the proxies take turns
-        await sites.becomes("Degraded", "SiteDown", f"responds with 503 on node {broken.worker.name}")
-        proxies.request = request
-        await trio.sleep(10)
+    async with two_sites(tmp_path, workers=6) as sites:
+        proxies, asked, broken = sites.owner.proxies, [], None
+        request, proxies.request = proxies.request, fail_on_one
+        await trio.sleep(120)
+        assert len(proxies.running()) == 6 and len(asked) <= 2 * (2 + 6)
+        broken = asked[-1]  # its next turn is the furthest away
+        cause = f"{'does not respond within 10 s' if hangs else 'responds with 503'} on node {broken.worker.name}"
+        found = await sites.owner.wait_until(lambda: cause in sites.describe() + sites.describe("wiki"), BREAK_SECONDS)
+        assert found, sites.describe()
+        await sites.becomes("Degraded", "SiteDown", cause)
+        assert await sites.owner.wait_until(lambda: cause in sites.describe("wiki"), BREAK_SECONDS)
+        broken = None
+        assert await sites.owner.wait_until(lambda: sites.status("wiki").health == "Healthy", REPAIR_SECONDS)
         await sites.recovers()
 
 
@@ -378,16 +387,19 @@ async def test_unusual_front_pages_and_planned_work_raise_no_alarm(tmp_path, aut
 
 
 @pytest.mark.slow
-async def test_an_undisturbed_hour_checks_every_minute_and_writes_nothing(tmp_path, autojump_clock):
+async def test_an_undisturbed_hour_checks_every_minute_and_writes_nothing(tmp_path, autojump_clock, monkeypatch):
     async with two_sites(tmp_path) as sites:
         await trio.sleep(60)
+        of_proxies, check_proxy = [], _SiteChecker._check_proxy
+        monkeypatch.setattr(_SiteChecker, "_check_proxy", lambda *each: of_proxies.append(1) or check_proxy(*each))
         view, checks = sites.cluster.view, sites.checks
         before = [each.obj for each in view.stored_list("Application.ops.orchestr8.io")], view.revision
         await trio.sleep(3600)
         view = sites.cluster.view
         assert [each.obj for each in view.stored_list("Application.ops.orchestr8.io")] == before[0]
         assert {e.key.kind for e in view.changes_since(before[1], 1000)} <= {"Event"}  # those of the setup expire
-        assert 118 <= sites.checks - checks <= 122 and not await sites.problems()
+        assert 118 <= sites.checks - checks - len(of_proxies) <= 122 and len(of_proxies) <= 120
+        assert not await sites.problems()
 
 
 async def test_ready_is_never_true_for_an_earlier_spec(tmp_path, autojump_clock):

@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.api.application import SiteFailure
 from orchestr8.applications import site_check
-from orchestr8.applications.site_health import CheckRecord, RequestRecord, RequestSample, failure_of
+from orchestr8.applications.site_health import CheckRecord, RequestRecord, RequestSample, due_proxies, failure_of
 
 DOWN = SiteFailure("a.test", "SiteDown", "responds with 500")
 
@@ -39,6 +39,16 @@ def test_a_failure_must_last_but_one_answer_ends_it():
     assert _check(record, DOWN, DOWN, DOWN, None) == [None] * 4 and record.due_at == 75
     assert _check(record, DOWN, DOWN, DOWN, DOWN) == [None, None, None, DOWN] and record.due_at == 100
     assert _check(record, None) == [None]
+
+
+@pytest.mark.parametrize("count", [2, 12, 13, 50])
+def test_every_proxy_is_checked_each_minute_and_the_checks_are_spread(count):
+    checked_at, checks = {f"w{number}": 0.0 for number in range(count)}, []
+    for now in range(5, 601, 5):
+        checks.append(len(due := due_proxies(checked_at, now)))
+        checked_at |= dict.fromkeys(due, now)
+        assert now - min(checked_at.values()) < 60
+    assert sum(checks) == 10 * count and max(checks) == -(-count // 12)
 
 
 def test_a_stored_failure_changes_only_with_its_kind():
