@@ -119,3 +119,22 @@ def test_build_that_is_killed_for_memory_says_so(server: Cluster) -> None:
         server.api.request("POST", f"/api/v1/namespaces/{small.name}/limitranges", body)
         step = """awk 'BEGIN { s = "x"; while (length(s) < 600000000) s = s s }'"""
         assert "memory limit of 200 MiB" in deploy(server, "1", "-n", small.name, step=step, code=1)
+
+
+def test_application_whose_directory_has_a_full_disk_says_so(server: Cluster) -> None:
+    def wait_for_reason(reason: str) -> None:
+        path = "/apis/ops.orchestr8.io/v1/namespaces/notes/applications"
+        until(reason, lambda: [each["status"].get("reason") for each in server.api.items(path)], holds=[reason].__eq__)
+
+    host = server.workers[0]
+    host.run(["sh", "-ec", "mkdir -p /srv/notes; mount -t tmpfs -o size=8m notes /srv/notes"])
+    (source := server.lab.directory / "notes").mkdir()
+    shutil.copy("/bin/busybox", source)
+    (source / "Dockerfile").write_text(DOCKERFILE.format(version="notes", step="true"))
+    (source / "compose.yaml").write_text("services: {web: {build: ., volumes: ['/srv/notes:/data']}}")
+    run(server, "deploy", str(source))
+    wait_for_reason("Healthy")
+    host.run(["sh", "-c", "! cat /dev/zero >/srv/notes/filler"])
+    wait_for_reason("VolumeFull")
+    host.run(["rm", "/srv/notes/filler"])
+    wait_for_reason("Healthy")

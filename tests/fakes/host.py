@@ -53,7 +53,7 @@ class FakeHost:
         self._cpu_count = cpu_count
         self._memory_bytes = memory_bytes
         self.memory_used_bytes = memory_bytes // 2
-        self.storage_available_bytes = 50 * GIB
+        self.storage_available_bytes = self.volume_disk_available_bytes = 50 * GIB
 
     async def facts(self) -> HostFacts:
         await trio.lowlevel.checkpoint()
@@ -85,6 +85,11 @@ class FakeHost:
             pids_available=30_000,
             cpu_nanoseconds=int(trio.current_time() * 1e8),
         )
+
+    async def file_system(self, directory: str) -> FileSystem:
+        await trio.lowlevel.checkpoint()
+        available_bytes = self.volume_disk_available_bytes
+        return FileSystem(total_bytes=100 * GIB, available_bytes=available_bytes, inodes=0, inodes_free=0)
 
     async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
         await trio.lowlevel.checkpoint()

@@ -57,7 +57,7 @@ class VolumeSpaceReport(msgspec.Struct, frozen=True):
 class SpaceReportParams(msgspec.Struct, frozen=True):
     """Parameters of SPACE_METHOD. ``volumes`` holds only the requests that have changed."""
 
-    spare_bytes: _Bytes
+    spare_bytes: _Bytes | None  # None leaves it as it is
     volumes: Annotated[tuple[VolumeSpaceReport, ...], msgspec.Meta(max_length=REPORTED_VOLUMES_MAX)] = ()
 
 

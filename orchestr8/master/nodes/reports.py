@@ -185,10 +185,10 @@ def copy_report_step(view: View, node: str, params: replication.CopyReportParams
     return TransactionStep((unchanged(volume),), (put(changed),)) if is_relevant and changed != volume else None
 
 
-def spare_disk_step(view: View, name: str, spare_bytes: int) -> TransactionStep | None:
+def spare_disk_step(view: View, name: str, spare_bytes: int | None) -> TransactionStep | None:
     """Return the write for a node's spare disk space, or None if it is unchanged."""
     node = view.get(Node, "", name)
-    if node is None or growth.spare_disk_bytes(node) == spare_bytes:
+    if node is None or spare_bytes is None or growth.spare_disk_bytes(node) == spare_bytes:
         return None
     annotations = {**node.metadata.annotations, SPARE_DISK: quantity.format_bytes(spare_bytes)}
     return TransactionStep((unchanged(node),), (put(with_metadata(node, annotations=annotations)),))

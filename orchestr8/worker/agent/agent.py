@@ -326,6 +326,7 @@ class _Agent:
         start("saving the assignments", core.store.save_changes)
         start("volume cleanup", node.volume_cleanup.run)
         start("volume growth", node.space.run)
+        start("full directories", node.space.watch_directories)
         start("the space of thin volumes", node.space_limiter.run)
         start("read-only volumes", node.read_only_volumes.run)
         start("snapshot cleanup", node.snapshots.run)

@@ -305,6 +305,18 @@ async def test_a_full_volume(tmp_path, autojump_clock):
         await sites.recovers()
 
 
+async def test_a_full_disk_under_a_volume_that_is_a_directory(tmp_path, autojump_clock):
+    async with two_sites(tmp_path) as sites, sites.without_alarm("wiki"):
+        await sites.cluster.run("volume move shop-data --class local --stop-pods")
+        host = sites.owner.world.workers[sites.owner.node("shop")].host
+        host.volume_disk_available_bytes = 1 << 20
+        cause = "the volume of claim shop-data is full, because its node has too little free disk space"
+        await sites.becomes("Degraded", "VolumeFull", cause)
+        assert "too little free disk space" in (await sites.cluster.attempt("why pvc/shop-data")).output
+        host.volume_disk_available_bytes = 1 << 30
+        await sites.recovers()
+
+
 async def test_a_dead_host_is_the_cause_and_its_pods_do_not_count_as_running(tmp_path, autojump_clock):
     async with two_sites(tmp_path) as sites:
         cluster, node = sites.cluster, sites.owner.node("db")

@@ -119,6 +119,10 @@ class Host(Protocol):
         """Measure the host. ``image_dir`` is the runtime's image directory, or "" for the state directory."""
         ...
 
+    async def file_system(self, directory: str) -> FileSystem:
+        """Measure the file system that has the directory. Raises VolumeFailed, also if it does not respond."""
+        ...
+
     async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
         """Return the mount point of a directory ("" is the node's), and our bytes there by kind. Raises OSError."""
         ...

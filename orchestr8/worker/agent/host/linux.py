@@ -28,7 +28,14 @@ from orchestr8.rpc import ping
 from orchestr8.util.listening_sockets import ListeningSocket, listening_sockets
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.agent.host import builtin_images, http_probe, measure, proxy_files
-from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
+from orchestr8.worker.agent.host.base import (
+    FileSystem,
+    HostFacts,
+    HostMeasurement,
+    HttpRequest,
+    ProbeFailed,
+    VolumeFile,
+)
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.agent.host.build_confinement import can_confine_builds
 from orchestr8.worker.agent.host.cdi import AdaptedDevices
@@ -38,6 +45,7 @@ from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import host_paths
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost, volume_failures
+from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.runtime.log_directories import LogDirectories
 
@@ -48,6 +56,7 @@ _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
     HAPROXY_IMAGE: builtin_images.proxy_image,
     builtin_images.EXAMPLE_IMAGE: builtin_images.example_image,
 }
+_STATVFS_SECONDS = 2.0  # a user's directory may be on a share whose server is down
 _THREADS = 4
 _PORT = re.compile(r"^\s*(?:port\s+|listenaddress\s+(?:\[\S+\]|[^\s:\[]+):)(\d{1,5})\b", re.IGNORECASE | re.MULTILINE)
 
@@ -68,6 +77,9 @@ class LinuxHost:
 
     async def measure(self, image_dir: str) -> HostMeasurement:
         return await self._in_thread(measure.measure, self._state, image_dir)
+
+    async def file_system(self, directory: str) -> FileSystem:
+        return await run_isolated(directory, _STATVFS_SECONDS, measure.file_system, directory)
 
     async def disk_holders(self, directory: str, image_dir: str) -> tuple[str, Mapping[str, int]]:
         arguments = Path(directory or self._state), self._state, Path(self.volumes.root), image_dir

@@ -5,24 +5,28 @@ For any other growing volume, it asks the masters for more space before the volu
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
+from contextlib import suppress
 
 import msgspec
 import trio
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import SpaceReportParams, SpaceRequest, VolumeSpaceReport
 from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE, VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import NODE_SPACE
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.base import FileSystem
 from orchestr8.worker.agent.host.volumes.base import FreeSpace, VolumeFailed
 from orchestr8.worker.agent.node.space_policy import kept_bytes
 
@@ -67,6 +71,13 @@ def fixed_request(size_bytes: int, space: FreeSpace) -> SpaceRequest | None:
     return shortage if shortage.is_full or shortage.is_disk_short else None
 
 
+def directory_request(disk: FileSystem, stored: SpaceRequest | None) -> SpaceRequest | None:
+    """Return the report on a volume that is a directory. It stays full for longer, because each report is a write."""
+    space = FreeSpace(disk.total_bytes, disk.available_bytes // (2 if stored else 1))
+    is_full = _is_full(space) or bool(disk.inodes and not disk.inodes_free)
+    return SpaceRequest(0, is_nearly_full=True, is_full=True, is_disk_short=True) if is_full else None
+
+
 def _shortage(limit_bytes: int, space: FreeSpace) -> SpaceRequest:
     """A thin volume stays below its limit while it has room to spare, and otherwise only for lack of disk space."""
     if space.is_thin and space.total_bytes + _FULL_BYTES < _with_metadata(limit_bytes):
@@ -101,19 +112,48 @@ def _is_in_place(volume: PersistentVolume) -> bool:
     return bool(layout_of(volume).fs_type) and storage.BUSY not in volume.metadata.annotations
 
 
+def _is_directory_on(volume: PersistentVolume, node: Node) -> bool:
+    is_own = storage.node_of(volume) == node.metadata.labels.get(HOSTNAME_LABEL, node.metadata.name)
+    return is_own and storage.is_locally_provisioned(volume) and not layout_of(volume).fs_type
+
+
 class SpaceReporter:
     """Compares its measurements with the assignments, and repeats a report until they reflect it."""
 
     def __init__(self, context: AgentContext, connection: Callable[[], RpcConnection | None]) -> None:
         self._context = context
         self._connection = connection
-        self._changed = Wakeup()
+        self._changed, self._directories_changed = Wakeup(), Wakeup()
         self._used: dict[str, deque[int]] = {}  # the recent samples of each volume that only the masters can grow
         self._reviewed_at = float("-inf")
         self._is_urgent = False
 
     def changed(self) -> None:
         self._changed.set()
+        self._directories_changed.set()
+
+    async def watch_directories(self) -> None:
+        """Report the volumes without a size of their own while their disk is full, until cancelled."""
+        while True:
+            assignments = self._context.assignments()
+            node = assignments.node(self._context.settings.node_name)
+            volumes = [each for each in assignments.volumes() if node and _is_directory_on(each, node)]
+            if reports := await self._measure_directories(volumes):
+                await self._send(SpaceReportParams(None, tuple(reports[: growth.REPORTED_VOLUMES_MAX])))
+            await (trio.sleep_until(next_tick(_REVIEW_SECONDS)) if volumes else self._directories_changed.wait())
+
+    async def _measure_directories(self, volumes: list[PersistentVolume]) -> list[VolumeSpaceReport]:
+        host, by_path, reports = self._context.host, defaultdict[str, list[PersistentVolume]](list), []
+        for volume in volumes:
+            directory = layout_of(volume).host_directory
+            by_path[directory.path if directory else host.volumes.root].append(volume)
+        for path, sharing in by_path.items():
+            with suppress(VolumeFailed):  # the pods report a directory that is missing
+                disk = await host.file_system(path)
+                for volume in sharing:
+                    if (request := directory_request(disk, stored := growth.read_request(volume))) != stored:
+                        reports.append(VolumeSpaceReport(volume.metadata.name, volume.metadata.uid, request))
+        return reports
 
     async def run(self) -> None:
         """Measure and report until cancelled."""

@@ -6,8 +6,15 @@ import pytest
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage.growth import SpaceRequest
+from orchestr8.worker.agent.host.base import FileSystem
 from orchestr8.worker.agent.host.volumes.base import FreeSpace
-from orchestr8.worker.agent.node.volume_space import fixed_request, space_request, spare_to_report, use_record
+from orchestr8.worker.agent.node.volume_space import (
+    directory_request,
+    fixed_request,
+    space_request,
+    spare_to_report,
+    use_record,
+)
 
 MIB, GIB = 1 << 20, 1 << 30
 
@@ -70,3 +77,13 @@ def test_spare_space_stays_clear_of_disk_pressure_and_ignores_small_changes():
     assert spare(26) == spare(25.5, 9 * GIB) == spare(27, 9 * GIB) == 9 * GIB
     assert spare(24, 9 * GIB) < 8 * GIB
     assert spare(36, 9 * GIB) == 18 * GIB
+
+
+@pytest.mark.parametrize(
+    ("free_mib", "inodes_free", "was_full", "is_full"),
+    [(15, 9, False, True), (20, 9, False, False), (20, 9, True, True), (32, 9, True, False), (500, 0, False, True)],
+)
+def test_a_directory_is_full_with_its_disk(free_mib, inodes_free, was_full, is_full):
+    full = SpaceRequest(0, is_nearly_full=True, is_full=True, is_disk_short=True)
+    disk = FileSystem(total_bytes=10 << 30, available_bytes=free_mib << 20, inodes=100, inodes_free=inodes_free)
+    assert directory_request(disk, full if was_full else None) == (full if is_full else None)
