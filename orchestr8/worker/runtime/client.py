@@ -30,6 +30,8 @@ from orchestr8.worker.runtime.idle import IdleTracker
 API_PREFIX = "/v4.0.0/libpod"  # supported by both Podman 4.3 and 5.4
 
 _VERSION_HEADER = "Libpod-Api-Version"
+# Podman returns 500 with these words if the pod was removed while the call on it or its container waited for its lock.
+_POD_REMOVED = "no pod with ID"
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 # A thread's timeout is longer than its caller's, so that a slow response is never mistaken for a connection failure.
 _THREAD_SECONDS = limits.PODMAN_CALL_SECONDS + 5.0
@@ -215,7 +217,7 @@ class PodmanClient:
         """Make a call and return the response, whose status is below 400.
 
         A DELETE, or a call that is made ``for_removal``, never delays the other calls in the queue. Raises
-        ContainerNotFound for any 404, RuntimeFailed or RuntimeUnavailable.
+        ContainerNotFound for any 404 and for a removed pod, RuntimeFailed or RuntimeUnavailable.
         """
         data = body if isinstance(body, bytes) or body is None else msgspec.json.encode(body)
         send = functools.partial(self._send, method, path, query or {}, data, content_type)
@@ -239,7 +241,8 @@ class PodmanClient:
         except trio.TooSlowError as error:
             raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
         if response.status >= 400 and response.status != 404:
-            raise RuntimeFailed(error_message(response.content))
+            message = error_message(response.content)
+            raise ContainerNotFound(message) if _POD_REMOVED in message else RuntimeFailed(message)
         return response
 
     def _send(

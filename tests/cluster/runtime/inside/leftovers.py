@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+import trio
 
 from orchestr8.worker.runtime.base import (
     LABEL_POD_UID,
@@ -23,6 +24,7 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
+from tests.cluster.api import until
 from tests.cluster.lab.registry import WEB
 from tests.cluster.runtime.inside.real import IMAGE, SOCKET
 
@@ -147,3 +149,22 @@ async def test_image_without_a_manifest_is_pulled_again(storage: Path) -> None:
         listed = await runtime.images.list()
         assert pulled.id not in [each.id for each in listed] and any(IMAGE in each.names for each in listed)
         assert (await runtime.images.pull(WEB)).id == pulled.id
+
+
+@pytest.mark.parametrize("leftover", ["builder", "sandbox"])
+async def test_removal_succeeds_if_it_has_waited_for_the_removal_of_the_pod(tmp_path: Path, leftover: str) -> None:
+    """The container ignores SIGTERM, so Podman holds the pod's lock until the timeout."""
+    script = "trap 'touch /signs/stopping' TERM; touch /signs/running; while :; do sleep 0.1; done"
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(SANDBOX)
+        options = (f"--pod={sandbox.id}", "--name=o8-builder-default", f"--volume={tmp_path}:/signs")
+        podman("run", "-d", *options, IMAGE, "sh", "-c", script)
+        until("the builder runs", (tmp_path / "running").exists, holds=bool)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.to_thread.run_sync, podman, "pod", "rm", "--force", "--time=3", sandbox.id)
+            await trio.to_thread.run_sync(lambda: until("it is stopped", (tmp_path / "stopping").exists, holds=bool))
+            if leftover == "builder":
+                await runtime.builder.remove_container("default")
+            else:
+                await runtime.remove_sandbox(sandbox.id)
+        assert await runtime.list_sandboxes() == []
