@@ -47,7 +47,7 @@ def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
 
 
 def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
-    if pinned := pod_host_path_problem(view, pod):  # the restore of its claims waits for this too
+    if pinned := pod_host_path_problem(view, pod, now):  # the restore of its claims waits for this too
         return pinned
     workload = top_owner(view, pod)
     own = problem_of(pod, events_about(view, pod.metadata.uid), now, workload)

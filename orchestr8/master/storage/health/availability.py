@@ -72,9 +72,12 @@ def pod_data_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     return None
 
 
-def pod_host_path_problem(view: View, pod: Pod) -> Problem | None:
+def pod_host_path_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     """Return the problem of an unscheduled pod that needs the files of a node which cannot be used."""
-    return None if pod.spec.node_name or pod.has_finished else _pin_problem(view, pod)
+    if pod.spec.node_name or pod.has_finished or (problem := _pin_problem(view, pod)) is None:
+        return None
+    space = _node_spaces(view).get(pinned_hostname(pod))
+    return None if space is not None and is_rebooting(space.node, now) else problem
 
 
 def restore_obstacle(view: View, volume: PersistentVolume) -> Problem | None:
