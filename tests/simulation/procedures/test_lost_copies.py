@@ -106,9 +106,14 @@ async def test_project_that_mounts_a_file_of_a_lost_host_names_it(
         await cluster.run("compose up -n default --bind-node w1")
         (claim,) = (each.spec.claim_ref.name for each in cluster.view.list(PersistentVolume))
         await cluster.run(f"volume backup {claim}")
-        await (lose_all_volumes(cluster, lost="w1") if is_total else cluster.world.workers["w1"].lose_power())
+        await cluster.world.workers["w1"].lose_power()
         await cluster.wait_for("w1 is lost", lambda: not cluster.view.get(Node, "", "w1").is_ready)
         await cluster.run("node remove w1 --force")
+        await cluster.wait_for(
+            "a new pod waits", lambda: [each.spec.node_name for each in cluster.pods("web")] == [None]
+        )
+        if is_total:
+            await lose_all_volumes(cluster, lost="w1")
 
         cause = f"it mounts {settings} from node w1, which was removed from the cluster"
         assert f"web has no ready pod: {cause}" in await wait_for_restore(cluster, monkeypatch, TIMED_OUT)
