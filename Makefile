@@ -228,7 +228,7 @@ fleet-packages: debian-packages
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@
 
 # The tests build their database images from these. PostgreSQL cannot be moved once it is installed.
-database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
+database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb .tmp/mariadb-backup
 .tmp/postgresql/.done: PINNED := ==18.6
 .tmp/postgresql/.done .tmp/valkey-server/.done: | venv
 	@echo "installing $(notdir $(@D)) from conda-forge"
@@ -242,11 +242,12 @@ database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
 .tmp/sshd: UNPACKED := openssh-server libwrap0 $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] || echo libwtmpdb0)
 .tmp/mariadb: UNPACKED := mariadb-server mariadb-server-core mariadb-client mariadb-client-core liburing2 libnuma1 \
                           libncurses6 libedit2 $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo libaio1 || echo libaio1t64)
+.tmp/mariadb-backup: UNPACKED := mariadb-backup
 .tmp/docker-engine: UNPACKED := docker.io containerd runc $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo libdevmapper1.02.1 || echo docker-cli)
 .tmp/fonts: UNPACKED := fonts-inter
 # Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
 .tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
-.tmp/docker-engine .tmp/kubernetes-client .tmp/fonts .tmp/mariadb .tmp/promtool .tmp/rsyslog .tmp/sudo .tmp/sshd:
+.tmp/docker-engine .tmp/kubernetes-client .tmp/fonts .tmp/mariadb .tmp/mariadb-backup .tmp/promtool .tmp/rsyslog .tmp/sudo .tmp/sshd:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@

@@ -52,3 +52,7 @@ class FakeStats:
             if state.id == container_id:
                 return ContainerStorage(writable_bytes=self.written.get(state.name, self.written.get(uid, 0)))
         return ContainerStorage()
+
+    async def writable_layer(self, container_id: str) -> str:
+        await self._verb("storage")
+        return ""

@@ -10,7 +10,7 @@ import contextlib
 import ctypes
 import os
 import stat
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import NamedTuple, TypeVar
 
@@ -28,7 +28,7 @@ _PAUSE_BELOW_SECONDS = 15.0  # after a longer pass, the next would probably outl
 _UTIME_NOW, _UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 
 
-class _FilesChanged(ResticFailed):
+class FilesChanged(ResticFailed):
     pass
 
 
@@ -41,13 +41,22 @@ async def at_one_instant(root: str, save: Callable[[Guard], Awaitable[T]], pause
     """Return the result of the first pass that counts, or None if the files change faster than they can be read."""
     passes = _Passes(root)
     for _ in range(_RUNNING_PASSES_MAX):
-        with contextlib.suppress(_FilesChanged):
+        with contextlib.suppress(FilesChanged):
             return await save(lambda: passes.guard(None))
         if passes.last_seconds < _PAUSE_BELOW_SECONDS:
-            with contextlib.suppress(_FilesChanged):
+            with contextlib.suppress(FilesChanged):
                 return await save(lambda: passes.guard(pause))
             break
     return None
+
+
+@contextlib.asynccontextmanager
+async def unchanged(root: str, ignored: Collection[str] = ()) -> AsyncIterator[None]:
+    """Raise FilesChanged after the block if anything has changed outside the top-level directories ``ignored``."""
+    before = await trio.to_thread.run_sync(_read_state, root, ignored, abandon_on_cancel=True)
+    yield
+    if await trio.to_thread.run_sync(_read_state, root, ignored, abandon_on_cancel=True) != before:
+        raise FilesChanged("the files changed during the backup")
 
 
 class _Passes:
@@ -65,7 +74,7 @@ class _Passes:
             after = await trio.to_thread.run_sync(_read_state, self._root, abandon_on_cancel=True)
             self.last_seconds = trio.current_time() - started
         if after != before:
-            raise _FilesChanged("the files changed during the backup")
+            raise FilesChanged("the files changed during the backup")
 
     def _prepare(self, is_running: bool) -> _TreeState:
         """A write through mmap updates a file's timestamps only if it is the first since a writeback."""
@@ -90,9 +99,11 @@ def _entries(root: str) -> Iterator[tuple[WalkEntry, os.stat_result]]:
                 yield entry, status
 
 
-def _read_state(root: str) -> _TreeState:
+def _read_state(root: str, ignored: Collection[str] = ()) -> _TreeState:
     digest = newest_ns = 0
-    for _, status in _entries(root):
+    for entry, status in _entries(root):
+        if (entry.parents[0] if entry.parents else entry.name) in ignored:
+            continue
         digest += hash((status.st_ino, status.st_ctime_ns, status.st_size))
         newest_ns = max(newest_ns, status.st_ctime_ns)
     return _TreeState(digest + os.stat(root).st_ctime_ns, newest_ns)  # noqa: PTH116

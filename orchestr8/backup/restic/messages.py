@@ -78,6 +78,12 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return any(each.reason == DATABASE_CHANGED for each in self.changed.examples)
 
 
+class CreatedBackup(BackupRecord, frozen=True, kw_only=True):
+    """``mode_obstacle`` says why the server's backup mode was not used. It is None if the worker has not tried it."""
+
+    mode_obstacle: str | None = None
+
+
 class TrialReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The SQLite databases that a trial restore found, and the files that it could not restore."""
 
@@ -110,10 +116,21 @@ class DatabaseServer(msgspec.Struct, frozen=True, rename="camel"):
     volume: str
 
 
+class BackupMode(msgspec.Struct, frozen=True, rename="camel"):
+    """Where and how a database's server copies its data. See applications/databases/backup_mode.py."""
+
+    pod_uid: str
+    container: str
+    script: str
+    directories: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    programs: tuple[str, ...]
+
+
 class BackupRequest(ListRequest, frozen=True, kw_only=True):
     """A volume is on the node's disk, on ``export``, or a CSI volume that the pod ``mounted_by`` has mounted.
 
-    No file of a volume that ``is_database`` may change during the copy. ``server`` runs on this node.
+    No file of a volume that ``is_database`` may change during the copy. ``server`` runs on this node. With
+    ``mode``, its own copy is saved instead of the volume's files, if it can make one.
     """
 
     name: str
@@ -123,6 +140,7 @@ class BackupRequest(ListRequest, frozen=True, kw_only=True):
     mounted_by: str = ""
     is_database: bool = False
     server: DatabaseServer | None = None
+    mode: BackupMode | None = None
 
 
 class PruneRequest(ListRequest, frozen=True, kw_only=True):
@@ -247,7 +265,7 @@ def segment_of(position: int) -> int:
     return (position - 1) // SEGMENT_BYTES
 
 
-BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[BackupRecord]]("backup.create", MASTERS)
+BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[CreatedBackup]]("backup.create", MASTERS)
 BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
 # The keys of the result are the IDs of the deleted backups.
 BACKUP_PRUNE = RpcStream[PruneRequest, None, ResticResponse[dict[str, None]]]("backup.prune", MASTERS)

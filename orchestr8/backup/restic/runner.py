@@ -113,12 +113,14 @@ class Restic:
         is_database: bool = False,
         base: WalBase | None = None,
         pause: Guard | None = None,
+        guard: Guard | None = None,
         on_progress: OnProgress = _ignore_progress,
     ) -> BackupRecord:
         """Back up the contents of a directory, creating the repository if necessary.
 
         restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``. With
         ``pause``, which stops the directory's writers, the backup is a live copy only if nothing better is possible.
+        With ``guard``, there is one pass, which counts unless the guard raises.
         """
         flags = [tags.MANUAL] if is_manual else []
         flags += [f"{tags.BASE}={base.run}:{base.position}"] if base else []
@@ -135,7 +137,7 @@ class Restic:
                     return await self._creating_repository(functools.partial(attempt, guard))
 
                 consistent = await at_one_instant(str(directory), save, pause) if pause else None
-                return consistent or await save(None)
+                return consistent or await save(guard)
 
     async def save_snapshot(self, directory: Path, time: dt.datetime, label: str) -> str:
         """Save our own files in one run of restic, without a receipt, and return the snapshot's ID."""

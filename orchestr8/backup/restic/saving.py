@@ -58,7 +58,6 @@ async def save_backup(
     )
     labels += _survey_labels(survey)
     if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
-        guard = None
         source = Path(invocation.environment["TMPDIR"], tags.EMPTY)
         labels = [*labels, tags.EMPTY]
         source.mkdir(exist_ok=True)

@@ -68,6 +68,7 @@ from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.storage.backup_catalog import backup_catalog_service
 from orchestr8.worker.agent.storage.backups import VolumeBackupService
+from orchestr8.worker.agent.storage.server_copy import ServerCopier
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
@@ -267,7 +268,8 @@ class _Agent:
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
-        service.include(VolumeBackupService(host.volumes, replacer, core.plugins).service)
+        copier = ServerCopier(context.runtime, api_tasks, wait_for_adoption, assignments)
+        service.include(VolumeBackupService(host.volumes, replacer, core.plugins, copier).service)
         service.include(node.trash.service)
         service.include(self._networking.holds.service)
         service.include(self._networking.loaded_rules.service)

@@ -66,6 +66,10 @@ class StatsReader(Protocol):
         """
         ...
 
+    async def writable_layer(self, container_id: str) -> str:
+        """Return the host's directory with the files that the container has written, or "" if it has none."""
+        ...
+
 
 LABEL_POD_UID = "io.orchestr8.pod.uid"  # containers without this label are not ours and are never touched
 LABEL_POD_NAMESPACE = "io.orchestr8.pod.namespace"

@@ -53,15 +53,21 @@ class PodmanStats:
         await trio.to_thread.run_sync(_apply_ranks, groups)
 
     async def storage(self, container_id: str) -> ContainerStorage:
+        return await trio.to_thread.run_sync(_storage, await self._find_paths(container_id))
+
+    async def writable_layer(self, container_id: str) -> str:
+        return (await self._find_paths(container_id)).layer
+
+    async def _find_paths(self, container_id: str) -> _ContainerPaths:
         if container_id not in self._paths:
             try:
                 container = (await self._client.call("GET", f"/containers/{container_id}/json")).json()
             except ContainerNotFound:
-                return ContainerStorage()
+                return _ContainerPaths("", "")
             layer = ((container.get("GraphDriver") or {}).get("Data") or {}).get("UpperDir") or ""
             log = ((container.get("HostConfig") or {}).get("LogConfig") or {}).get("Path") or ""
             self._paths[container_id] = _ContainerPaths(layer, log)
-        return await trio.to_thread.run_sync(_storage, self._paths[container_id])
+        return self._paths[container_id]
 
     def forget(self, container_id: str) -> None:
         self._groups.pop(container_id, None)

@@ -1,7 +1,7 @@
 """Stand-ins for the official database images, which the tests cannot pull.
 
-They have real servers from Debian and conda-forge. Like the official images, they have the user 999, dash, mawk, a
-UTF-8 locale, time zones, a VOLUME and, for psql, the pager less. The other tools are BusyBox's.
+They have real servers from Debian and conda-forge. Like the official images, they have the user 999, dash, mawk, setsid,
+a UTF-8 locale, time zones, a VOLUME and, for psql, the pager less. The other tools are BusyBox's.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ _REGISTRY = container("")["image"].partition("/")[0]
 _POSTGRES_PROGRAMS = (
     "postgres",
     "initdb",
+    "pg_basebackup",
     "pg_ctl",
     "psql",
     "pg_dump",
@@ -79,7 +80,7 @@ def build(name: str) -> images.Image:
     files["etc/passwd"] = (base["etc/passwd"][0] + f"{user}:x:999:999::/tmp:/bin/sh\n".encode(), 0o644)
     if name == f"postgres:{OLD_POSTGRES}":  # lets a test choose a setting with which only the old version starts
         files["etc/group"] = (base["etc/group"][0] + b"postgres:x:999:\n", 0o644)
-    tools = {"sh": "dash", "awk": "mawk"} | ({"less": "less"} if engine == "postgres" else {})
+    tools = {"sh": "dash", "awk": "mawk", "setsid": "setsid"} | ({"less": "less"} if engine == "postgres" else {})
     zones = (Path("/usr/share/zoneinfo", each) for each in ("UTC", "Europe/Berlin"))
     programs = with_libraries([Path("/usr/bin", each) for each in tools.values()])
     files |= read_files([*programs, *zones, *Path("/usr/lib/locale/C.utf8").rglob("*")])
@@ -111,11 +112,14 @@ def _postgres(version: int) -> tuple[Files, str]:
 def _mariadb() -> tuple[Files, str]:
     root = (_ROOT / ".tmp/mariadb").resolve()
     programs = [root / "usr/sbin/mariadbd", *(root / "usr/bin" / each for each in _MARIADB_PROGRAMS)]
+    backup = (_ROOT / ".tmp/mariadb-backup").resolve()
+    programs.append(backup / "usr/bin/mariadb-backup")
     data = [
         each for pattern in ("m*/*.sql", "m*/english/*", "m*/charsets/*") for each in root.glob(f"usr/share/{pattern}")
     ]
     files = read_files([*with_libraries(programs, f"{root}/usr/lib/{platform.machine()}-linux-gnu"), *data])
-    return {name.removeprefix(f"{root}/"[1:]): file for name, file in files.items()}, "/usr/bin:/usr/sbin"
+    files = {name.removeprefix(f"{root}/"[1:]).removeprefix(f"{backup}/"[1:]): file for name, file in files.items()}
+    return files, "/usr/bin:/usr/sbin"
 
 
 def _valkey() -> tuple[Files, str]:

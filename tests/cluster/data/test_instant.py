@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-import threading
-import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
 from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
-from tests.cluster.lab import cgroups
+from tests.cluster.data.pauses import watching_pauses
 from tests.cluster.lab.registry import WEB, WEB2
 from tests.cluster.manifests import container, deployment, service
 from tests.cluster.space import Object, Space
@@ -31,36 +26,6 @@ def _workload(name: str, application: str, node: str, script: str, *claims: str)
     document = deployment(name, replicas=1, containers=[main], volumes=volumes, nodeSelector=selector)
     document["metadata"]["labels"] = {APPLICATION_LABEL: application}
     return document
-
-
-def _freezer_of(cluster: Cluster, pod: Object) -> Path:
-    container_id = pod["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
-    name = "cgroup.freeze" if cgroups.is_unified() else "freezer.state"
-    groups = (each for top in cgroups.directories_of(cluster.lab.id) for each in top.rglob(f"libpod-{container_id}*"))
-    return next(each / name for each in groups if (each / name).exists())
-
-
-@contextmanager
-def _watching_pauses(cluster: Cluster, *pods: Object) -> Iterator[list[list[float]]]:
-    """Yield a list for each pod, which receives the seconds of each of its pauses."""
-
-    def watch(freezer: Path, pauses: list[float]) -> None:
-        since = None
-        while not done.wait(0.001):
-            if freezer.read_text().strip() not in ("THAWED", "0"):
-                since = since or time.monotonic()
-            elif since:
-                pauses.append(time.monotonic() - since)
-                since = None
-
-    done, found = threading.Event(), [[] for _ in pods]
-    with ThreadPoolExecutor(len(pods)) as threads:
-        watchers = threads.map(watch, [_freezer_of(cluster, each) for each in pods], found)
-        try:
-            yield found
-        finally:
-            done.set()
-        list(watchers)
 
 
 def test_point_is_one_instant_and_leaves_the_neighbour_alone(cluster: Cluster, space: Space) -> None:
@@ -86,7 +51,7 @@ def test_point_is_one_instant_and_leaves_the_neighbour_alone(cluster: Cluster, s
     (neighbour,), (counter,), _ = (space.live_pods(name, 1) for name in ("blog", "counter", "store"))
     wait_for_a_write()
 
-    with _watching_pauses(cluster, counter, neighbour) as (pauses, neighbours_pauses):
+    with watching_pauses(cluster, counter, neighbour) as (pauses, neighbours_pauses):
         for number in range(_POINTS):
             containers = [{"name": "web", "image": (WEB2, WEB)[number % 2]}]
             space.patch("Deployment", "front", {"spec": {"template": {"spec": {"containers": containers}}}})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from collections.abc import Iterator
@@ -9,11 +10,16 @@ from typing import NamedTuple
 
 import pytest
 
+from orchestr8.api.storage import backup_policy
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
 from tests.cluster.data.databases import Databases
-from tests.cluster.space import space
+from tests.cluster.data.pauses import watching_pauses
+from tests.cluster.lab.host import Host
+from tests.cluster.manifests import container, deployment
+from tests.cluster.space import Space, space
+from tests.cluster.volumes.objects import claim, events, mount, of_claim
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +59,7 @@ LEDGERS = {
         f"{_VALKEY} set counter 0",
         rf"(for n in $(seq 200); do printf 'multi\nrpush entries x\nincr counter\nexec\n'; done; echo bgrewriteaof)"
         f" | {_VALKEY}",
-        f"echo $({_VALKEY} llen entries) $({_VALKEY} get counter)",
+        rf"echo $(printf 'multi\nllen entries\nget counter\nexec\n' | {_VALKEY} | tail -n 2)",
     ),
 }
 
@@ -68,42 +74,97 @@ def _classes(plugin_cluster: Cluster, export: object) -> Iterator[None]:
     plugin_cluster.api.request("DELETE", f"{path}/ext4")
 
 
-@pytest.mark.usefixtures("_classes")
-@pytest.mark.parametrize(("engine", "storage_class"), [("postgres", "nas"), ("mariadb", "local"), ("valkey", "ext4")])
-def test_backup_under_load_restores_to_a_consistent_database(
-    cluster: Cluster, engine: str, storage_class: str, request: pytest.FixtureRequest
-) -> None:
-    def run(script: str, *, check: bool = True) -> str:
-        return here.run("exec", "deploy/db", "--", "sh", "-ec", script, check=check)
+class LoadedDatabase(Databases):
+    """The database ``db``, into which a process of its container keeps writing."""
 
-    def read_totals() -> list[int]:
-        """Return nothing while a scheduled backup pauses the container, which then refuses commands."""
-        match = re.fullmatch(r"(\d+) (\d+)", run(ledger.totals, check=False).strip())
-        return [int(each) for each in match.groups()] if match else []
-
-    def wait_for_rows(count: int) -> list[int]:
-        return until(f"it has over {count} rows", read_totals, holds=lambda it: it and it[0] > count, seconds=120)
-
-    ledger = LEDGERS[engine]
-    with space(cluster.api, f"ledger-{engine}") as namespace:
-        here, image = Databases(cluster, namespace), database_images.push(cluster, ledger.image)
-        here.run(
+    def __init__(self, cluster: Cluster, namespace: Space, engine: str, storage_class: str) -> None:
+        super().__init__(cluster, namespace)
+        self.ledger = LEDGERS[engine]
+        image = database_images.push(cluster, self.ledger.image)
+        self.run(
             "database", "create", engine, "db", "--size=512Mi", f"--image={image}", f"--storage-class={storage_class}"
         )
-        (claim,) = (
-            name
-            for each in namespace.objects("PersistentVolumeClaim")
-            if "trial" not in (name := each["metadata"]["name"])
-        )
-        run(f"{ledger.create}; (while :; do {ledger.transfer}; done) </dev/null >/dev/null 2>&1 &")
-        before, _ = wait_for_rows(1_000)
+        (self.claim,) = (each["metadata"]["name"] for each in namespace.objects("PersistentVolumeClaim"))
+        (self.pod,) = namespace.objects("Pod")
+        self.execute(self.ledger.create)
+        self.start_writing()
 
-        request.getfixturevalue("backup_target")
-        assert "warning" not in here.run("volume", "backup", claim)
-        backup = json.loads(here.run("volume", "list-backups", claim, "-o", "json"))["backups"][-1]
+    def execute(self, script: str, *, check: bool = True) -> str:
+        return self.run("exec", "deploy/db", "--", "sh", "-ec", script, check=check).strip()
+
+    def start_writing(self) -> None:
+        self.execute(f"(while :; do {self.ledger.transfer}; done) </dev/null >/dev/null 2>&1 &")
+
+    def wait_for_rows(self, count: int) -> int:
+        """Return the number of rows once it is above ``count``, and check that the counter agrees."""
+        rows, counter = until(f"over {count} rows", self._totals, holds=lambda it: it and it[0] > count, seconds=120)
+        assert rows == counter
+        return rows
+
+    def back_up(self) -> str:
+        assert "warning" not in self.run("volume", "backup", self.claim)
+        backup = json.loads(self.run("volume", "list-backups", self.claim, "-o", "json"))["backups"][-1]
         assert not backup["isLiveCopy"] and not backup["changed"]
-        after, _ = wait_for_rows(wait_for_rows(before)[0])
+        return backup["id"]
 
-        here.run("volume", "restore", claim, f"--from={backup['id']}", "--yes")
-        rows, counter = wait_for_rows(0)
-        assert before <= rows == counter < after
+    def events(self, reason: str) -> str:
+        return str(events(self.space, self.claim, reason))
+
+    def wait_for_event(self, reason: str, words: str) -> None:
+        until(words, lambda: self.events(reason), holds=lambda it: words in it, seconds=240)
+
+    def copies(self) -> list[str]:
+        """Return the temporary copies on the node, also those in containers that have stopped."""
+        script = 'ls -d "$1"/tmp/orchestr8-backup/*'
+        return self._node.run(["sh", "-c", script, "sh", self._layer], check=False).stdout.split()
+
+    @property
+    def _node(self) -> Host:
+        return self.cluster.lab[self.pod["spec"]["nodeName"]]
+
+    @functools.cached_property
+    def _layer(self) -> str:
+        container_id = self.pod["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
+        return self._node.run(["podman", "inspect", "-f={{.GraphDriver.Data.UpperDir}}", container_id]).stdout.strip()
+
+    def _totals(self) -> list[int]:
+        match = re.fullmatch(r"(\d+) (\d+)", self.execute(self.ledger.totals, check=False))
+        return [int(each) for each in match.groups()] if match else []
+
+
+@pytest.mark.usefixtures("_classes")
+@pytest.mark.parametrize(("engine", "storage_class"), [("postgres", "nas"), ("mariadb", "local"), ("valkey", "ext4")])
+def test_backup_under_load_pauses_nothing_and_restores_every_write(
+    cluster: Cluster, engine: str, storage_class: str, request: pytest.FixtureRequest
+) -> None:
+    with space(cluster.api, f"ledger-{engine}") as namespace:
+        database = LoadedDatabase(cluster, namespace, engine, storage_class)
+        main = container("while sleep 0.1; do date >>/other/log; done", volumeMounts=[mount("other", "/other")])
+        selector = {"kubernetes.io/hostname": database.pod["spec"]["nodeName"]}
+        other = claim("other")
+        other["metadata"]["annotations"] = {backup_policy.ENABLED: "false"}
+        blog = deployment("blog", replicas=1, containers=[main], volumes=[of_claim("other")], nodeSelector=selector)
+        namespace.create(other, blog)
+        (neighbour,) = namespace.live_pods("blog", 1)
+        database.execute("echo kept >/data/.dump")  # as a claim's backup command would
+
+        with watching_pauses(cluster, database.pod, neighbour) as pauses:
+            request.getfixturevalue("backup_target")
+            database.wait_for_event("BackupVerified", "started on it and read its data")  # of the scheduled backup
+            before = database.wait_for_rows(1_000)
+            backup = database.back_up()
+        assert pauses == [[], []], database.events("BackupModeUnavailable")
+        assert "backup mode" in database.events("BackedUp") and "snapshot" not in database.events("BackedUp")
+        assert database.copies() == []
+        after = database.wait_for_rows(database.wait_for_rows(before))
+
+        database.run("volume", "restore", database.claim, f"--from={backup}", "--yes")
+        restored = database.wait_for_rows(0)
+        assert before <= restored < after and database.execute("cat /data/.dump") == "kept"
+
+        database.start_writing()  # a restored copy can be copied again
+        before = database.wait_for_rows(restored)
+        database.back_up()
+        database.run("database", "restore", "db", "--yes")
+        assert database.wait_for_rows(0) >= before
+        assert "snapshot" not in database.events("BackedUp")

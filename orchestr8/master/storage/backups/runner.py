@@ -43,6 +43,7 @@ from orchestr8.master.storage.access.csi_access import current_user, with_mount_
 from orchestr8.master.storage.access.streams import call_restic
 from orchestr8.master.storage.backups import hook, plan
 from orchestr8.master.storage.backups.catalog import check_has_restic, read_repository
+from orchestr8.master.storage.backups.database_server import backup_mode, database_server, with_doubt
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.purges import record_purge
 from orchestr8.master.storage.recovery.points import count_needed_backups
@@ -114,6 +115,11 @@ class BackupRunner:
         )
         await self.record(lambda status: with_backup(status, last))
         source = "as a live copy" if backup.is_live_copy else "from a snapshot"
+        if backup.mode_obstacle:
+            why = f"Could not use the server's backup mode, which avoids a pause, because {backup.mode_obstacle}"
+            await self._emit("Warning", "BackupModeUnavailable", why)
+        elif backup.mode_obstacle is not None:
+            source = "in its server's backup mode"
         await self._emit(
             "Normal", "BackedUp", f"Backed up the volume {source}{_list_files('Left out', backup.left_out)}"
         )
@@ -207,12 +213,17 @@ class BackupRunner:
             await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
             raise
 
-    async def _create(self, progress: Progress, is_manual: bool) -> restic_rpc.BackupRecord:
+    async def _create(self, progress: Progress, is_manual: bool) -> restic_rpc.CreatedBackup:
         claim, volume, repository = self._bound.claim, self._bound.volume.metadata, self._repository()
 
         is_database = ENGINE_LABEL in claim.metadata.labels
+        user = current_user(self._deps.store.view(), claim)
+        mode = backup_mode(claim, self._bound.volume, user)
+        if mode is not None and user is not None:
+            route = f"volumes/{claim.metadata.namespace}/{claim.metadata.name}/backups"
+            hook.audit_exec(self._deps, hook.BACKUP_USER, user, route)
 
-        async def read_from(pod: Pod | None) -> restic_rpc.BackupRecord:
+        async def read_from(pod: Pod | None) -> restic_rpc.CreatedBackup:
             if pod is not None:  # its node also prunes, because no other node may have the password
                 self._node = pod.spec.node_name or ""
             request = restic_rpc.BackupRequest(
@@ -223,16 +234,17 @@ class BackupRunner:
                 export=volume_export(self._bound.volume),
                 mounted_by=pod.metadata.uid if pod is not None and self._bound.volume.spec.csi is not None else "",
                 is_database=is_database,
-                server=_database_server(claim, pod) if is_database else None,
+                server=database_server(claim, pod) if is_database else None,
+                mode=mode,
             )
-            return await call_restic(
+            backup = await call_restic(
                 self._deps.sessions, self._node, restic_rpc.BACKUP_CREATE, request, progress.report
             )
+            return backup if mode is None else with_doubt(backup)
 
-        user = current_user(self._deps.store.view(), claim)
         if self._bound.volume.spec.csi is None:
-            # Any node can read an export, but only the server's node can pause it.
-            may_pause = is_database and volume_export(self._bound.volume) and _database_server(claim, user)
+            # Any node can read an export, but only the server's node can have it copied or paused.
+            may_pause = is_database and volume_export(self._bound.volume) and database_server(claim, user)
             return await read_from(user if may_pause else None)
         if user is not None:
             return await read_from(user)
@@ -289,13 +301,6 @@ async def doubt_backups(
     with suppress(Orchestr8Error):  # the caller's own result matters more
         bound = listing.find(deps.store.view(), namespace, claim)
         await BackupRunner(deps, bound).request_trial(listed)
-
-
-def _database_server(claim: PersistentVolumeClaim, pod: Pod | None) -> restic_rpc.DatabaseServer | None:
-    """Return None unless the pod is running, and no other pod can use the claim."""
-    if pod is None or pod.status.phase != "Running" or "ReadWriteOncePod" not in claim.spec.access_modes:
-        return None
-    return restic_rpc.DatabaseServer(pod.metadata.uid, min(hook.volume_names(pod, claim.metadata.name)))
 
 
 def _describe_trial(backup: restic_rpc.BackupRecord, report: restic_rpc.TrialReport, server: str) -> str:

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
 
+import msgspec
 import trio
 
 from orchestr8.api.storage.file_notes import FileNotes
@@ -19,6 +20,7 @@ from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     BackupRequest,
+    CreatedBackup,
     ListRequest,
     PruneRequest,
     RefillRequest,
@@ -44,6 +46,7 @@ from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
+from orchestr8.worker.agent.storage.server_copy import ModeUnusable, ServerCopier
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
 from orchestr8.worker.agent.storage.wal import WalUploader, read_base
 
@@ -57,7 +60,10 @@ _PAGE_UPLOADS = 500
 class VolumeBackupService:
     """Serves the backup streams."""
 
-    def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager) -> None:
+    def __init__(
+        self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager, copier: ServerCopier
+    ) -> None:
+        self._copier = copier
         self._plugins = plugins
         self._volumes = volumes
         self._replacer = replacer
@@ -81,29 +87,42 @@ class VolumeBackupService:
             restic_rpc.WAL_PRUNE.streamed_by(self._prune_wal),
         )
 
-    async def _create(self, request: BackupRequest, stream: ReplyStream[ResticResponse[BackupRecord]]) -> None:
-        async def work(on_progress: OnProgress) -> BackupRecord:
+    async def _create(self, request: BackupRequest, stream: ReplyStream[ResticResponse[CreatedBackup]]) -> None:
+        async def work(on_progress: OnProgress) -> CreatedBackup:
             async with self._turn(self._background, request.repository) as restic:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
                 async with self._files_to_back_up(request) as files:
-                    # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
-                    is_shared = bool(request.export or request.mounted_by) and request.server is None
-                    pause = functools.partial(freezer.paused, files.path, Path(self._volumes.root))
-                    backup = await restic.back_up(
-                        Path(files.path),
-                        volume_uid=request.volume_uid,
-                        is_live_copy=not files.is_snapshot,
-                        is_manual=request.is_manual,
-                        is_database=request.is_database,
-                        base=await read_base(Path(files.path)) if files.is_snapshot else None,
-                        pause=None if files.is_snapshot or is_shared else pause,
-                        on_progress=on_progress,
-                    )
+                    backup, obstacle = await self._save(restic, request, files, on_progress)
                 # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
                 await restic.check(with_cache=True)
-                return backup
+                return CreatedBackup(**msgspec.structs.asdict(backup), mode_obstacle=obstacle)
 
         await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
+
+    async def _save(
+        self, restic: Restic, request: BackupRequest, files: FrozenFiles, on_progress: OnProgress
+    ) -> tuple[BackupRecord, str | None]:
+        """Return the backup and its ``mode_obstacle``."""
+        path, obstacle = Path(files.path), None
+        save = functools.partial(
+            restic.back_up, volume_uid=request.volume_uid, is_manual=request.is_manual, on_progress=on_progress
+        )
+        if request.mode is not None and not files.is_snapshot:
+            try:
+                return await self._copier.back_up(request.mode, path, lambda copy, guard: save(copy, guard=guard)), ""
+            except ModeUnusable as error:
+                obstacle = str(error)
+        # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
+        is_shared = bool(request.export or request.mounted_by) and request.server is None
+        pause = functools.partial(freezer.paused, files.path, Path(self._volumes.root))
+        backup = await save(
+            path,
+            is_live_copy=not files.is_snapshot,
+            is_database=request.is_database,
+            base=await read_base(path) if files.is_snapshot else None,
+            pause=None if files.is_snapshot or is_shared else pause,
+        )
+        return backup, obstacle
 
     @contextlib.asynccontextmanager
     async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:
