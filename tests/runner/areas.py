@@ -150,7 +150,7 @@ AREAS = {
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
         "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py cluster/data/test_dumps.py "
         "integration/applications/databases cluster/data/test_superuser.py simulation/combinations fleet "
-        "simulation/procedures/test_copies.py",
+        "simulation/procedures/test_copies.py cluster/plugins/test_database_backups.py",
         unused_by=_WITHOUT_APPLICATIONS,
     ),
     "plugins": Area(

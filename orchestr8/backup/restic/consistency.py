@@ -12,6 +12,7 @@ import os
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import trio
@@ -28,7 +29,7 @@ _PAUSE_BELOW_SECONDS = 15.0  # after a longer pass, the next would probably outl
 _UTIME_NOW, _UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 
 
-class FilesChanged(ResticFailed):
+class _FilesChanged(ResticFailed):
     pass
 
 
@@ -41,22 +42,18 @@ async def at_one_instant(root: str, save: Callable[[Guard], Awaitable[T]], pause
     """Return the result of the first pass that counts, or None if the files change faster than they can be read."""
     passes = _Passes(root)
     for _ in range(_RUNNING_PASSES_MAX):
-        with contextlib.suppress(FilesChanged):
+        with contextlib.suppress(_FilesChanged):
             return await save(lambda: passes.guard(None))
         if passes.last_seconds < _PAUSE_BELOW_SECONDS:
-            with contextlib.suppress(FilesChanged):
+            with contextlib.suppress(_FilesChanged):
                 return await save(lambda: passes.guard(pause))
             break
     return None
 
 
-@contextlib.asynccontextmanager
-async def unchanged(root: str, ignored: Collection[str] = ()) -> AsyncIterator[None]:
-    """Raise FilesChanged after the block if anything has changed outside the top-level directories ``ignored``."""
-    before = await trio.to_thread.run_sync(_read_state, root, ignored, abandon_on_cancel=True)
-    yield
-    if await trio.to_thread.run_sync(_read_state, root, ignored, abandon_on_cancel=True) != before:
-        raise FilesChanged("the files changed during the backup")
+async def fingerprint(root: str | Path, ignored: Collection[str] = ()) -> int:
+    """Return a number that changes with any file outside the top-level directories ``ignored``."""
+    return (await trio.to_thread.run_sync(_read_state, str(root), ignored, abandon_on_cancel=True)).digest
 
 
 class _Passes:
@@ -74,7 +71,7 @@ class _Passes:
             after = await trio.to_thread.run_sync(_read_state, self._root, abandon_on_cancel=True)
             self.last_seconds = trio.current_time() - started
         if after != before:
-            raise FilesChanged("the files changed during the backup")
+            raise _FilesChanged("the files changed during the backup")
 
     def _prepare(self, is_running: bool) -> _TreeState:
         """A write through mmap updates a file's timestamps only if it is the first since a writeback."""

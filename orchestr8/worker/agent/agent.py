@@ -20,6 +20,7 @@ started until the agent knows which containers are already running.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import TypeVarTuple
@@ -53,6 +54,7 @@ from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.allocatable_limit import enforce_allocatable
 from orchestr8.worker.agent.node.builds.service import BuildTools
 from orchestr8.worker.agent.node.ca_rotation import NodeIdentity, NodeTrust
+from orchestr8.worker.agent.node.database_servers import find_server
 from orchestr8.worker.agent.node.dns_data import dns_data
 from orchestr8.worker.agent.node.doctor import examination_service
 from orchestr8.worker.agent.node.host_checks import peer_service
@@ -68,7 +70,6 @@ from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.storage.backup_catalog import backup_catalog_service
 from orchestr8.worker.agent.storage.backups import VolumeBackupService
-from orchestr8.worker.agent.storage.server_copy import ServerCopier
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
@@ -268,8 +269,8 @@ class _Agent:
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
-        copier = ServerCopier(context.runtime, api_tasks, wait_for_adoption, assignments)
-        service.include(VolumeBackupService(host.volumes, replacer, core.plugins, copier).service)
+        servers = partial(find_server, context, api_tasks, wait_for_adoption)
+        service.include(VolumeBackupService(host.volumes, replacer, core.plugins, servers).service)
         service.include(node.trash.service)
         service.include(self._networking.holds.service)
         service.include(self._networking.loaded_rules.service)

@@ -1,7 +1,7 @@
 """Stand-ins for the official database images, which the tests cannot pull.
 
-They have real servers from Debian and conda-forge. Like the official images, they have the user 999, dash, mawk, setsid,
-a UTF-8 locale, time zones, a VOLUME and, for psql, the pager less. The other tools are BusyBox's.
+They have real servers from Debian and conda-forge. Like the official images, they have the user 999, dash, mawk,
+setsid, a UTF-8 locale, time zones, a VOLUME and, for psql, the pager less. The other tools are BusyBox's.
 """
 
 from __future__ import annotations

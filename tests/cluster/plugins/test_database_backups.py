@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -116,16 +118,16 @@ class LoadedDatabase(Databases):
     def copies(self) -> list[str]:
         """Return the temporary copies on the node, also those in containers that have stopped."""
         script = 'ls -d "$1"/tmp/orchestr8-backup/*'
-        return self._node.run(["sh", "-c", script, "sh", self._layer], check=False).stdout.split()
+        return self.node.run(["sh", "-c", script, "sh", self._layer], check=False).stdout.split()
 
     @property
-    def _node(self) -> Host:
+    def node(self) -> Host:
         return self.cluster.lab[self.pod["spec"]["nodeName"]]
 
     @functools.cached_property
     def _layer(self) -> str:
         container_id = self.pod["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
-        return self._node.run(["podman", "inspect", "-f={{.GraphDriver.Data.UpperDir}}", container_id]).stdout.strip()
+        return self.node.run(["podman", "inspect", "-f={{.GraphDriver.Data.UpperDir}}", container_id]).stdout.strip()
 
     def _totals(self) -> list[int]:
         match = re.fullmatch(r"(\d+) (\d+)", self.execute(self.ledger.totals, check=False))
@@ -168,3 +170,62 @@ def test_backup_under_load_pauses_nothing_and_restores_every_write(
         database.run("database", "restore", "db", "--yes")
         assert database.wait_for_rows(0) >= before
         assert "snapshot" not in database.events("BackedUp")
+
+
+@pytest.mark.usefixtures("_classes")
+def test_interrupted_backup_mode_ends_and_leaves_nothing(cluster: Cluster, request: pytest.FixtureRequest) -> None:
+    def is_copying() -> bool:
+        return any(_is_program(each, b"pg_basebackup") for each in database.node.processes())
+
+    def wait_for_copying(wanted: bool) -> None:
+        def state() -> set[bool]:
+            return {is_copying(), bool(database.copies())}
+
+        until(f"copying is {wanted}", state, holds={wanted}.__eq__, seconds=180)
+
+    with space(cluster.api, "interrupted") as namespace:
+        database = LoadedDatabase(cluster, namespace, "postgres", "nas")
+        node = database.pod["spec"]["nodeName"]
+        # Without its checkpointer, the server stays at the start of its backup mode.
+        database.execute("kill -STOP $(ps | awk '/[c]heckpointer/ { print $1 }')")
+        request.getfixturevalue("backup_target")
+        for host, role in ((node, "worker"), ("m1", "master")):
+            wait_for_copying(True)
+            cluster.kill(host, role)
+            wait_for_copying(False)
+            cluster.repair()
+
+        wait_for_copying(True)
+        database.execute("kill -KILL $(head -n 1 /data/postgres/postmaster.pid)", check=False)
+        wait_for_copying(False)
+        database.wait_for_event("BackupModeUnavailable", "did not finish")
+        assert "backup mode" not in database.events("BackedUp")
+
+        restarted = database.wait_for_rows(0)
+        database.start_writing()
+        before = database.wait_for_rows(restarted)
+        database.back_up()
+        assert "backup mode" in database.events("BackedUp")
+        assert database.execute(f"{_PSQL} -c 'select count(*) from pg_replication_slots'") == "0"
+        database.wait_for_rows(database.wait_for_rows(before))  # the backup is now in the past
+        try:
+            database.run("clone", namespace.name, "earlier", "--at=1s ago")
+            copy = Databases(cluster, Space(cluster.api, "earlier"))
+            rows, counter = map(int, copy.shell("-At", "-d", "postgres", "-c", _TOTALS, admin=True).split())
+            assert before <= rows == counter
+        finally:
+            database.run("delete", "namespace", "earlier", check=False)
+
+        database.execute("sed -i /replication/d /data/postgres/pg_hba.conf; pg_ctl reload")
+        before = database.wait_for_rows(before)
+        with watching_pauses(cluster, namespace.get("Pod", database.pod["metadata"]["name"])) as (pauses,):
+            backup = database.back_up()
+        assert pauses
+        database.run("volume", "restore", database.claim, f"--from={backup}", "--yes")
+        assert database.wait_for_rows(0) >= before
+
+
+def _is_program(pid: int, name: bytes) -> bool:
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/cmdline").read_bytes().startswith(name)
+    return False

@@ -49,7 +49,7 @@ class BackupNode:
         self.root.mkdir(parents=True, exist_ok=True)
         (self.root / ".trash").mkdir(exist_ok=True)
         self._service = VolumeBackupService(
-            self.volumes, VolumeReplacer(self.volumes, Assignments, "w1"), plugins=None, copier=None
+            self.volumes, VolumeReplacer(self.volumes, Assignments, "w1"), plugins=None, find_server=None
         ).service
 
     async def files(self) -> Path:

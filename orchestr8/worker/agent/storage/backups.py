@@ -46,7 +46,7 @@ from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
-from orchestr8.worker.agent.storage.server_copy import ModeUnusable, ServerCopier
+from orchestr8.worker.agent.storage.server_copy import FindServer, ModeUnusable, save_copy
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
 from orchestr8.worker.agent.storage.wal import WalUploader, read_base
 
@@ -61,9 +61,9 @@ class VolumeBackupService:
     """Serves the backup streams."""
 
     def __init__(
-        self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager, copier: ServerCopier
+        self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager, find_server: FindServer
     ) -> None:
-        self._copier = copier
+        self._find_server = find_server
         self._plugins = plugins
         self._volumes = volumes
         self._replacer = replacer
@@ -109,9 +109,10 @@ class VolumeBackupService:
         )
         if request.mode is not None and not files.is_snapshot:
             try:
-                return await self._copier.back_up(request.mode, path, lambda copy, guard: save(copy, guard=guard)), ""
+                server = await self._find_server(request.mode)
+                return await save_copy(server, request.mode, path, lambda copy, guard: save(copy, guard=guard)), ""
             except ModeUnusable as error:
-                obstacle = str(error)
+                obstacle = error.message
         # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.
         is_shared = bool(request.export or request.mounted_by) and request.server is None
         pause = functools.partial(freezer.paused, files.path, Path(self._volumes.root))

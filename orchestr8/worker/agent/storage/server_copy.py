@@ -10,29 +10,24 @@ import contextlib
 import os
 import secrets
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import trio
 
 from orchestr8.api.machinery.quantity import format_bytes
-from orchestr8.backup.restic.consistency import FilesChanged, Guard, unchanged
+from orchestr8.backup.restic.consistency import Guard, fingerprint
 from orchestr8.backup.restic.messages import BackupMode
+from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.limits import MIB
 from orchestr8.util.async_programs import in_background
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.trees import disk_bytes, remove_tree
-from orchestr8.worker.agent.assignments import Assignments
-from orchestr8.worker.agent.eviction.local_storage import is_limited
-from orchestr8.worker.agent.node.space_policy import kept_bytes
-from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import (
     ContainerNotFound,
-    ContainerPhase,
     ExecSession,
     ExecSpec,
-    Runtime,
     RuntimeFailed,
     RuntimeUnavailable,
 )
@@ -76,66 +71,32 @@ echo kept
 """
 
 
-class ModeUnusable(Exception):
+class ModeUnusable(ResticFailed):
     """The message says why, and contains nothing that the pod has chosen."""
 
 
 class ServerContainer(NamedTuple):
-    """``layer`` is the host's directory with the files that the container has written."""
+    """``layer`` is the host's directory with the files that the container has written.
+
+    ``kept_bytes`` returns how much of a disk of a given size must stay free.
+    """
 
     layer: Path
+    kept_bytes: Callable[[int], int]
     execute: Callable[[ExecSpec], contextlib.AbstractAsyncContextManager[ExecSession]]
 
 
-class ServerCopier:
-    def __init__(
-        self,
-        runtime: Runtime,
-        tasks: Mapping[str, PodTask],
-        wait_for_adoption: Callable[[], Awaitable[None]],
-        assignments: Callable[[], Assignments],
-    ) -> None:
-        self._runtime, self._tasks = runtime, tasks
-        self._wait_for_adoption, self._assignments = wait_for_adoption, assignments
-
-    async def back_up(self, mode: BackupMode, volume: Path, save: Callable[[Path, Guard], Awaitable[T]]) -> T:
-        """Like ``save_copy``, in a pod of this node."""
-        await self._wait_for_adoption()
-        task = self._tasks.get(mode.pod_uid)
-        attempts = task.observed.containers.get(mode.container, ()) if task else ()
-        settings = self._assignments().settings().spec.nodes
-        try:
-            layers = [await self._runtime.stats.writable_layer(each.id) for each in attempts]
-            for layer, attempt in zip(layers, attempts, strict=True):  # after a crash of the whole node
-                if layer and attempt.phase is not ContainerPhase.RUNNING:
-                    await trio.to_thread.run_sync(_remove_copies, Path(layer))
-            if task is None or not attempts or attempts[-1].phase is not ContainerPhase.RUNNING:
-                raise ModeUnusable("the server is not running")
-            if is_limited(task.pod):
-                raise ModeUnusable("the copy would count against the pod's limit on ephemeral storage")
-            if not layers[-1]:
-                raise ModeUnusable("Podman does not use the storage driver overlay")
-            container = ServerContainer(Path(layers[-1]), lambda spec: self._runtime.exec(attempts[-1].id, spec))
-            return await save_copy(container, mode, volume, lambda total: kept_bytes(settings, total), save)
-        except _RUNTIME_ERRORS as error:
-            raise ModeUnusable("the server's container did not run the command") from error
+FindServer = Callable[[BackupMode], Awaitable[ServerContainer]]  # raises ModeUnusable
 
 
 async def save_copy(
-    container: ServerContainer,
-    mode: BackupMode,
-    volume: Path,
-    kept: Callable[[int], int],
-    save: Callable[[Path, Guard], Awaitable[T]],
+    container: ServerContainer, mode: BackupMode, volume: Path, save: Callable[[Path, Guard], Awaitable[T]]
 ) -> T:
-    """Make the copy, call ``save`` with it, and remove it. Raises ModeUnusable, or the errors of ``save``.
-
-    ``kept`` returns how much of a disk of a given size must stay free.
-    """
+    """Make the copy, call ``save`` with it, and remove it. Raises ModeUnusable, or the errors of ``save``."""
     size_bytes = await trio.to_thread.run_sync(disk_bytes, volume, None, abandon_on_cancel=True)
     with _reading():
         disk = await trio.to_thread.run_sync(shutil.disk_usage, container.layer)
-    room_bytes = max(disk.free - kept(disk.total), 0) * 3 // 4  # the rest is for the volumes that grow meanwhile
+    room_bytes = max(disk.free - container.kept_bytes(disk.total), 0) * 3 // 4  # volumes may need the rest
     if size_bytes > room_bytes:
         needed = format_bytes(-(-size_bytes // MIB) * MIB)
         raise ModeUnusable(f"the node's disk has no room for a temporary copy of {needed}")
@@ -150,16 +111,13 @@ async def save_copy(
             with _reading():
                 copy = stack.enter_context(_open_below(container.layer, "tmp", _TOP, name, "data"))
                 await trio.to_thread.run_sync(_check_owner, copy, volume / mode.directories[0], abandon_on_cancel=True)
-                try:
-                    async with unchanged(str(volume), mode.directories):
-                        await _copy(session, copy, size_bytes, disk.free - room_bytes)
-                except FilesChanged:
-                    raise ModeUnusable("other files of the volume changed meanwhile") from None
+                other_files = await fingerprint(volume, mode.directories)
+                await _copy(session, copy, size_bytes, disk.free - room_bytes)
+                if await fingerprint(volume, mode.directories) != other_files:
+                    raise ModeUnusable("other files of the volume changed meanwhile")
                 await trio.to_thread.run_sync(_copy_permissions, copy, volume, abandon_on_cancel=True)
-            try:
-                return await save(copy.path, lambda: _intact(session, copy))
-            except FilesChanged:
-                raise ModeUnusable("the copy changed, or the server stopped, before the copy was saved") from None
+                copied = await fingerprint(copy.path)
+            return await save(copy.path, lambda: _intact(session, copy, copied))
 
 
 @contextlib.asynccontextmanager
@@ -174,9 +132,11 @@ async def _running(container: ServerContainer, command: tuple[str, ...]) -> Asyn
                     await session.send_eof()
                     while await session.receive() is not None:
                         pass
+    except _RUNTIME_ERRORS as error:
+        raise ModeUnusable("the server's container did not run the command") from error
     finally:
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(_remove_copies, container.layer)
+            await trio.to_thread.run_sync(remove_copies, container.layer)
 
 
 async def _copy(session: ExecSession, copy: ConfinedDirectory, size_bytes: int, free_bytes_min: int) -> None:
@@ -196,15 +156,14 @@ async def _copy(session: ExecSession, copy: ConfinedDirectory, size_bytes: int, 
 
 
 @contextlib.asynccontextmanager
-async def _intact(session: ExecSession, copy: ConfinedDirectory) -> AsyncIterator[None]:
-    """The script's answer proves that neither it nor the runtime began to remove the copy before the block ended."""
-    async with unchanged(str(copy.path)):
-        yield
-    with contextlib.suppress(*_RUNTIME_ERRORS):
-        await session.send(b"\n")
-        if await _answer(session) == b"kept":
-            return
-    raise FilesChanged("the server has stopped")
+async def _intact(session: ExecSession, copy: ConfinedDirectory, copied: int) -> AsyncIterator[None]:
+    """The script's answer proves that neither it nor the runtime has begun to remove the copy."""
+    yield
+    if await fingerprint(copy.path) != copied:
+        raise ModeUnusable("the copy changed before it was saved")
+    await session.send(b"\n")
+    if await _answer(session) != b"kept":
+        raise ModeUnusable("the server stopped before its copy was saved")
 
 
 async def _answer(session: ExecSession, seconds: float = _ANSWER_SECONDS) -> bytes:
@@ -243,7 +202,7 @@ def _copy_permissions(copy: ConfinedDirectory, volume: Path) -> None:
         copy.copy_permissions(original)
 
 
-def _remove_copies(layer: Path) -> None:
+def remove_copies(layer: Path) -> None:
     with contextlib.suppress(OSError), _open_below(layer, "tmp", _TOP) as top:
         for name in top.names():
             remove_tree(top.path / name, ignore_errors=True)

@@ -39,7 +39,9 @@ class Container:
     """Runs scripts as the server's user. They share /tmp and ``volumes``, which are mounted under their names."""
 
     def __init__(self, image: Image, **volumes: Path) -> None:
-        self.tmp = new_volume(volumes["data"].parent)
+        self.tmp = new_volume(volumes["data"].parent) / "tmp"
+        self.tmp.mkdir()
+        os.chown(self.tmp, _USER_ID, _USER_ID)
         self._image, self._volumes = image, volumes | {"tmp": self.tmp}
 
     def run(self, script: str, *arguments: str, stdin: str = "", **env: str) -> subprocess.CompletedProcess[str]:
