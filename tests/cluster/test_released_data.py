@@ -1,14 +1,16 @@
-"""Data that release 0.3.0 left without a claim survives the upgrade, the next release, and a return to 0.3.0."""
+"""Data of release 0.3.0 survives the upgrade, the next release and a return to 0.3.0, and its backups improve."""
 
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.data import database_images
 from tests.cluster.lab import images, registry
 from tests.cluster.lab.programs import push
 from tests.support.cli.released import released_program
@@ -75,3 +77,40 @@ def test_image_volume_and_bind_mount_get_claims_with_their_files(cluster):
         run(f"rollout restart deploy/{name}")
         run(f"rollout status deploy/{name}")
     assert append("back") == [["old", "new", "back"]] * 2
+
+
+def test_database_gets_backup_mode_with_its_worker_and_without_a_restart(cluster, tmp_path):
+    def run(line, check=True):
+        command = ["sh", "-c", 'exec "$@" 2>&1', "sh", *cluster.programs["h1"], *shlex.split(line)]
+        environment = {"KUBECONFIG": str(cluster.kubeconfig)}
+        return cluster.workers[0].run(command, env=environment, check=check, timeout_seconds=400).stdout
+
+    def upgrade(role):
+        cluster.programs["h1"] = [ORCHESTR8]
+        cluster.stop("h1", role)
+        cluster.repair()
+        until("the worker is connected", lambda: run("exec deploy/db -- echo yes", False), holds="yes\n".__eq__)
+
+    def server_id():
+        return re.search(r"run_id:(\w+)", run("database shell db -- info server"))[1]
+
+    def back_up(note):
+        run(f"database shell db -- set note {note}")
+        run("volume backup db-valkey")
+        return json.loads(run("volume list-backups db-valkey -o json"))["backups"][-1]
+
+    run(f"database create valkey db --storage-class local --image {database_images.push(cluster, 'valkey:1')}")
+    started = server_id()
+    upgrade("master")
+    (tmp_path / "target").mkdir()
+    run(f"backup target set file://{tmp_path}/target")
+    old = back_up("old")
+    assert old["isLiveCopy"] and old["changed"] and "may be inconsistent" in run("status", False)
+
+    upgrade("worker")
+    new = back_up("new")
+    assert not new["isLiveCopy"] and not new["changed"] and "backup mode" in run("get events")
+    assert server_id() == started
+    for backup, note in ((old, "old"), (new, "new")):
+        assert ("may be inconsistent" in run(f"database restore db --from {backup['id']} --yes")) == (note == "old")
+        assert run("database shell db -- get note").split()[-1] == note

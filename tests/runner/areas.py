@@ -151,7 +151,7 @@ AREAS = {
         "cluster/ingress/test_combinations.py simulation/procedures/test_volumes.py cluster/data/test_dumps.py "
         "integration/applications/databases cluster/data/test_superuser.py simulation/combinations fleet "
         "simulation/procedures/test_copies.py cluster/plugins/test_database_backups.py",
-        unused_by=_WITHOUT_APPLICATIONS,
+        unused_by=_WITHOUT_APPLICATIONS.replace(" plugins", ""),
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",
@@ -160,7 +160,7 @@ AREAS = {
     "rewind": Area(
         "master/past cli/objects/operations/rewind.py cli/applications/rollouts",
         "simulation/procedures/test_rewind.py simulation/combinations cluster/data/test_rewind.py fleet",
-        unused_by="demo clients cluster faults kubernetes network other-haproxy plugins podman-* vm-*",
+        unused_by="demo clients cluster faults kubernetes network other-haproxy podman-* vm-*",
     ),
     "diagnostics": Area(
         "doctor master/explain master/history master/logs master/metrics master/notifications master/status "

@@ -67,6 +67,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     hole_bytes: int = 0  # the part of the size that a restore of sparse files does not allocate
     is_live_copy: bool = False
     is_manual: bool = False
+    is_database: bool = False  # ``changed`` names every file that was written
     changed: FileNotes = FileNotes()
     corrupt: FileNotes = FileNotes()
     left_out: FileNotes = FileNotes()
@@ -79,7 +80,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class CreatedBackup(BackupRecord, frozen=True, kw_only=True):
-    """``mode_obstacle`` says why the server's backup mode was not used. It is None if the worker has not tried it."""
+    """``mode_obstacle`` says why the server's backup mode was not used. It is None unless the worker has tried it."""
 
     mode_obstacle: str | None = None
 

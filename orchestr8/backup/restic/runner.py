@@ -123,6 +123,7 @@ class Restic:
         With ``guard``, there is one pass, which counts unless the guard raises.
         """
         flags = [tags.MANUAL] if is_manual else []
+        flags += [tags.DATABASE] if is_database and is_live_copy else []
         flags += [f"{tags.BASE}={base.run}:{base.position}"] if base else []
         with _os_failures():
             async with contextlib.nullcontext(directory) if is_trusted else open_confined_view(directory) as files:

@@ -23,6 +23,7 @@ from orchestr8.util.digits import is_whole_number
 FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
 RUN, VOLUME, ROOT = "run", "volume", "root"  # tags with a value; ROOT is UID:GID:MODE of the top directory
 LIVE_COPY, MANUAL, EMPTY = "live-copy", "manual", "empty"
+DATABASE = "database"  # every write during the copy counted as a change
 HOLES = "holes"  # its value is the number of bytes that sparse files do not need
 ORDER = "order"  # its value replaces the time for sorting, if an earlier backup has a later date
 ATTRIBUTES = "attributes"  # some files have extended attributes or ACLs
@@ -75,6 +76,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             hole_bytes=int(self.tag(HOLES)) if is_whole_number(self.tag(HOLES)) else 0,
             is_live_copy=LIVE_COPY in self.tags,
             is_manual=MANUAL in self.tags,
+            is_database=DATABASE in self.tags,
             changed=self.files(CHANGED),
             corrupt=self.files(CORRUPT),
             left_out=self.files(LEFT_OUT),

@@ -177,9 +177,7 @@ class _Restic:
     def __init__(self, backups: list[tuple[BackupRecord, bytes]], volumes: _Volumes, clock: Clock) -> None:
         self._backups, self._volumes, self._clock = backups, volumes, clock
 
-    async def back_up(
-        self, directory: Path, *, on_progress: object, pause: object, is_database: bool, **fields: Any
-    ) -> BackupRecord:
+    async def back_up(self, directory: Path, *, on_progress: object, pause: object, **fields: Any) -> BackupRecord:
         data = self._volumes.data[directory.name]
         await trio.sleep(self._volumes.copy_seconds)
         record = BackupRecord(id=f"{len(self._backups):08x}", at=self._clock.now(), size_bytes=len(data), **fields)

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic import messages as restic_rpc
@@ -24,6 +25,7 @@ from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.storage.access.serving_nodes import holds_volume, node_serving
 from orchestr8.master.storage.access.streams import call_restic, receive_response
+from orchestr8.master.storage.backups.database_server import with_doubt
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.view import View
@@ -40,7 +42,13 @@ async def list_backups(
     view: View, sessions: StreamOpener, namespace: str, claim: str, volume: PersistentVolume | None
 ) -> list[restic_rpc.BackupRecord]:
     """Return the claim's complete backups, oldest first. ``volume`` is the claim's present volume, if it has one."""
-    repository = target_repository(view, volume_repository(namespace, claim))
+    backups = await _read_backups(view, sessions, target_repository(view, volume_repository(namespace, claim)), volume)
+    return [with_doubt(view.get(PersistentVolumeClaim, namespace, claim), each) for each in backups]
+
+
+async def _read_backups(
+    view: View, sessions: StreamOpener, repository: restic_rpc.Repository, volume: PersistentVolume | None
+) -> list[restic_rpc.BackupRecord]:
     node = node_serving(view, volume) if volume is not None else None
     has_reader = node is not None and node.is_ready and RESTIC_FEATURE in node.status.declared_features
     if volume is not None and node is not None and has_reader and holds_volume(view, volume, node):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 import msgspec
 
 from orchestr8.api.pods.pod import Pod
@@ -10,8 +12,10 @@ from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.applications.databases.backup_mode import COPY_SCRIPTS
 from orchestr8.applications.databases.objects import CONTAINER, DATABASE_LABEL, ENGINE_LABEL
-from orchestr8.backup.restic.messages import BackupMode, CreatedBackup, DatabaseServer
+from orchestr8.backup.restic.messages import BackupMode, BackupRecord, DatabaseServer
 from orchestr8.master.storage.backups.hook import volume_names
+
+_Backup = TypeVar("_Backup", bound=BackupRecord)
 
 
 def database_server(claim: PersistentVolumeClaim, pod: Pod | None) -> DatabaseServer | None:
@@ -38,8 +42,9 @@ def backup_mode(claim: PersistentVolumeClaim, volume: PersistentVolume, pod: Pod
     return BackupMode(pod.metadata.uid, CONTAINER, script.text, script.directories, script.programs)
 
 
-def with_doubt(backup: CreatedBackup) -> CreatedBackup:
-    """A worker of 0.3.0 ignores the request for backup mode, and overlooks files that the server adds or extends."""
-    if backup.mode_obstacle is not None or not backup.is_live_copy or backup.changed:
+def with_doubt(claim: PersistentVolumeClaim | None, backup: _Backup) -> _Backup:
+    """Mark a database's live copy as changed if a worker of 0.3.0 made it, which overlooks new and extended files."""
+    is_unchecked = backup.is_live_copy and not backup.is_database and not backup.changed
+    if claim is None or ENGINE_LABEL not in claim.metadata.labels or not is_unchecked:
         return backup
-    return msgspec.structs.replace(backup, changed=backup.changed.adding(".", "in use; upgrade the node"))
+    return msgspec.structs.replace(backup, changed=backup.changed.adding(".", "not checked by an older worker"))

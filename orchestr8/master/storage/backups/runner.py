@@ -240,7 +240,7 @@ class BackupRunner:
             backup = await call_restic(
                 self._deps.sessions, self._node, restic_rpc.BACKUP_CREATE, request, progress.report
             )
-            return backup if mode is None else with_doubt(backup)
+            return with_doubt(claim, backup)
 
         if self._bound.volume.spec.csi is None:
             # Any node can read an export, but only the server's node can have it copied or paused.

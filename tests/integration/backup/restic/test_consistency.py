@@ -153,6 +153,7 @@ async def test_any_write_to_a_database_that_cannot_be_paused_is_reported(tmp_pat
         finally:
             process.kill()
     assert backup.is_live_copy and backup.changed.describe() == "appendonly.aof (written)"
+    assert [each.is_database for each in await node.backups()] == [True]
 
 
 async def test_idle_files_and_neighbours_are_not_paused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,7 @@ import pytest
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume
-from orchestr8.applications.databases.objects import DatabaseRequest, database_objects
+from orchestr8.applications.databases.objects import ENGINE_LABEL, DatabaseRequest, database_objects
 from orchestr8.backup.restic.messages import BackupMode, CreatedBackup
 from orchestr8.master.storage.backups.database_server import backup_mode, with_doubt
 
@@ -54,11 +54,13 @@ def test_server_is_not_asked_unless_its_copy_would_be_the_volume(change: dict[st
     ("answer", "is_doubtful"),
     [
         ({"isLiveCopy": True}, True),  # of a worker of 0.3.0
-        ({"isLiveCopy": True, "modeObstacle": "the server is not running"}, False),
+        ({"isLiveCopy": True, "isDatabase": True}, False),
         ({"modeObstacle": ""}, False),
         ({}, False),
     ],
 )
 def test_live_copy_of_an_older_worker_does_not_count(answer: dict[str, Any], is_doubtful: bool) -> None:
     backup = msgspec.convert({"id": "1", "at": dt.datetime.now(dt.UTC)} | answer, CreatedBackup)
-    assert bool(with_doubt(backup).changed) == is_doubtful
+    for labels, expected in (({ENGINE_LABEL: "valkey"}, is_doubtful), ({}, False)):
+        claim = msgspec.convert({"metadata": {"labels": labels}}, PersistentVolumeClaim)
+        assert bool(with_doubt(claim, backup).changed) == expected
