@@ -135,11 +135,23 @@ class LoadedDatabase(Databases):
 
 
 @pytest.mark.usefixtures("_classes")
-@pytest.mark.parametrize(("engine", "storage_class"), [("postgres", "nas"), ("mariadb", "local"), ("valkey", "ext4")])
+@pytest.mark.parametrize(
+    ("engine", "storage_class"), [("postgres", "nas"), ("mariadb", "local"), ("valkey", "ext4"), ("postgres", "csi")]
+)
 def test_backup_under_load_pauses_nothing_and_restores_every_write(
     cluster: Cluster, engine: str, storage_class: str, request: pytest.FixtureRequest
 ) -> None:
-    with space(cluster.api, f"ledger-{engine}") as namespace:
+    if storage_class == "csi":
+        on_w2 = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w2"]}]}
+        request.getfixturevalue("storage").create_volume(
+            "ledger",
+            {"fsType": "ext4"},  # which lets the pod's fsGroup apply
+            storageClassName="csi",
+            accessModes=["ReadWriteOncePod"],
+            capacity={"storage": "512Mi"},
+            nodeAffinity={"required": {"nodeSelectorTerms": [on_w2]}},
+        )
+    with space(cluster.api, f"ledger-{storage_class}") as namespace:
         database = LoadedDatabase(cluster, namespace, engine, storage_class)
         main = container("while sleep 0.1; do date >>/other/log; done", volumeMounts=[mount("other", "/other")])
         selector = {"kubernetes.io/hostname": database.pod["spec"]["nodeName"]}
@@ -160,7 +172,11 @@ def test_backup_under_load_pauses_nothing_and_restores_every_write(
         assert database.copies() == []
         after = database.wait_for_rows(database.wait_for_rows(before))
 
+        if storage_class == "csi":  # such a volume is restored only while no pod uses it
+            database.run("scale", "deploy/db", "--replicas=0")
+            until("the server has stopped", lambda: len(namespace.objects("Pod")), holds=(1).__eq__, seconds=120)
         database.run("volume", "restore", database.claim, f"--from={backup}", "--yes")
+        database.run("scale", "deploy/db", "--replicas=1")
         restored = database.wait_for_rows(0)
         assert before <= restored < after and database.execute("cat /data/.dump") == "kept"
 
