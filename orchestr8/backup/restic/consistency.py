@@ -10,8 +10,9 @@ import contextlib
 import ctypes
 import os
 import stat
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import trio
@@ -48,6 +49,11 @@ async def at_one_instant(root: str, save: Callable[[Guard], Awaitable[T]], pause
                 return await save(lambda: passes.guard(pause))
             break
     return None
+
+
+async def fingerprint(root: str | Path, ignored: Collection[str] = ()) -> int:
+    """Return a number that changes with any file outside the top-level directories ``ignored``."""
+    return (await trio.to_thread.run_sync(_read_state, str(root), ignored, abandon_on_cancel=True)).digest
 
 
 class _Passes:
@@ -90,9 +96,11 @@ def _entries(root: str) -> Iterator[tuple[WalkEntry, os.stat_result]]:
                 yield entry, status
 
 
-def _read_state(root: str) -> _TreeState:
+def _read_state(root: str, ignored: Collection[str] = ()) -> _TreeState:
     digest = newest_ns = 0
-    for _, status in _entries(root):
+    for entry, status in _entries(root):
+        if (entry.parents[0] if entry.parents else entry.name) in ignored:
+            continue
         digest += hash((status.st_ino, status.st_ctime_ns, status.st_size))
         newest_ns = max(newest_ns, status.st_ctime_ns)
     return _TreeState(digest + os.stat(root).st_ctime_ns, newest_ns)  # noqa: PTH116
