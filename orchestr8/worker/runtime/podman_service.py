@@ -30,6 +30,7 @@ from orchestr8.util.async_programs import open_program, run_program
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.programs import ProgramTimeout
 from orchestr8.util.retries import Backoff
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.client import ping
 
@@ -41,6 +42,7 @@ _STOP_SECONDS = 5
 _BREAKS_ON_RELOAD_SINCE = (4, 7)
 _RESET_SECONDS = 2  # lets a reset finish removing its directories
 _SYSTEMD_SOCKET = Path("/run/podman/podman.sock")
+_OVERLAY_CHECKS, _OVERLAY_RETRY_SECONDS = Path("/run/containers/storage/overlay"), 5.0
 _RESTART_UNITS = ("systemctl", "try-restart", "podman.socket", "podman.service")  # a stopped unit stays stopped
 _UNUSED_SECONDS = 10  # the service exits after this long without a connection
 # Moves the socket from the standard input to descriptor 3. Only the child knows its PID before Podman starts.
@@ -63,6 +65,7 @@ async def open_service(
     podman.socket), so it is waited for but never replaced. ``on_failure`` is called when our own service has failed.
     """
     async with trio.open_nursery() as nursery:
+        nursery.start_soon(_forget_failed_overlay_checks)
         if not foreign:
             nursery.start_soon(_keep_running, socket_path, on_failure)
         is_up = await wait_for_service(socket_path, wait_seconds)
@@ -72,6 +75,14 @@ async def open_service(
             get_logger().warning("podman's service is not responding yet", socket=socket_path, remedy=remedy)
         yield is_up
         nursery.cancel_scope.cancel()
+
+
+async def _forget_failed_overlay_checks() -> None:
+    """Podman tests overlayfs once after a boot, and keeps the result. On a full disk, it would never start again."""
+    while not os.path.exists(_OVERLAY_CHECKS / "overlay-true"):  # noqa: ASYNC240, PTH110 - /run is in memory
+        with contextlib.suppress(OSError):
+            (_OVERLAY_CHECKS / "overlay-false").unlink()
+        await trio.sleep_until(next_tick(_OVERLAY_RETRY_SECONDS))
 
 
 async def wait_for_service(socket_path: str, seconds: float) -> bool:

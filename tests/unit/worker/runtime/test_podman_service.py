@@ -43,6 +43,21 @@ async def test_unresponsive_foreign_socket_is_kept_and_does_not_block_startup(
     assert socket_path.exists()
 
 
+async def test_failed_check_of_overlayfs_is_forgotten_until_one_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
+) -> None:
+    monkeypatch.setattr(podman_service, "_OVERLAY_CHECKS", tmp_path)
+    failed = tmp_path / "overlay-false"
+    async with open_service(str(tmp_path / "podman.sock"), foreign=True, wait_seconds=1.0):
+        for _ in range(2):
+            failed.write_text("unable to create kernel-style whiteout")
+            await trio.sleep(10)
+            assert not failed.exists()
+        (tmp_path / "overlay-true").touch()
+        await trio.sleep(10)
+        assert (tmp_path / "overlay-true").exists()
+
+
 @pytest.mark.parametrize("program", ["false", "no-such-program"])
 async def test_runtime_is_unavailable_if_podman_cannot_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
