@@ -101,5 +101,7 @@ DISK_FILLING_CONDITION = "DiskFilling"  # on a node that cannot keep a margin ab
 READ_ONLY_VOLUME_CONDITION = "VolumeReadOnly"  # on a node, until it has mounted such a volume again
 DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem
 # Annotations of a claim.
+# On the Namespace and the claims of a copy: its source. The leader trusts only its own record.
+CLONE_OF = "orchestr8.io/clone-of"
 AUTO_GROW = "orchestr8.io/auto-grow"  # "true" makes the volume grow as it fills
 AUTO_GROW_LIMIT = "orchestr8.io/auto-grow-limit"  # the size at which it stops growing

@@ -26,6 +26,7 @@ from orchestr8.api.well_known import (
     AUTO_GROW_LIMIT,
     BEFORE_MIGRATION,
     BUILD_POLICY,
+    CLONE_OF,
     ISOLATE_FROM_NODE,
     ISOLATION_POLICY,
     SOURCE_MARK,
@@ -42,7 +43,6 @@ from orchestr8.errors import BadRequest
 from orchestr8.manifests import export
 
 SKIP = "orchestr8.io/skip-clone"  # "true" leaves an object out of copies, and makes the copy of a claim empty
-CLONE_OF = "orchestr8.io/clone-of"  # on the copy's Namespace, for people; the leader trusts only its own record
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "CronJob", "Pod")
 COPIED_KINDS = {
     **dict.fromkeys(("ServiceAccount", "Secret", "ConfigMap", CLAIM, "Service", "LimitRange", "ResourceQuota"), "v1"),
@@ -350,7 +350,7 @@ def _detach_claim(claim: Document, options: CloneOptions) -> None:
     elif name is not None or not options.is_default_class_own:
         spec |= {"storageClassName": LOCAL_CLASS, "accessModes": ["ReadWriteOnce"]}
     kept = {key: text for key, text in annotations.items() if key in _CLAIM_ANNOTATIONS}
-    claim.setdefault("metadata", {})["annotations"] = kept | {backup_policy.ENABLED: "false"}
+    claim.setdefault("metadata", {})["annotations"] = kept | {backup_policy.ENABLED: "false", CLONE_OF: options.source}
 
 
 def _make_internal(spec: Document) -> None:

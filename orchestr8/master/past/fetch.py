@@ -157,6 +157,12 @@ class Fetch:
                 self._deps, self._namespace, self._name, partial(trio.sleep, scratch.POLL_SECONDS)
             )
         except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
+            if "No space left on device" in error.log:
+                raise OperationFailed(
+                    "the node's disk or the claim's size limit has no room to replay the WAL. Delete the copies "
+                    "that you do not need, and purge their data from the trash",
+                    "orchestr8 volume list",
+                ) from error
             log = f"orchestr8 logs {quote(self._name)} -n {self._namespace} --deleted"
             raise OperationFailed(f"PostgreSQL cannot replay the WAL: {error.message}", log) from error
         except (OperationFailed, RequestRejected) as error:

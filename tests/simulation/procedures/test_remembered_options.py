@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from orchestr8.applications.clone import CLONE_OF
+from orchestr8.api.well_known import CLONE_OF
 from orchestr8.cli.applications.builds.request import BuiltImage
 from orchestr8.cli.applications.deploy import application
 from orchestr8.errors import BadRequest

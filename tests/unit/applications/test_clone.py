@@ -70,7 +70,7 @@ def test_claims_and_their_templates_get_new_local_volumes_without_backups(origin
     ]
     for each in (copied(claim), template):
         assert each["spec"] == {"storageClassName": expected, "accessModes": ["ReadWriteOnce"]}
-        assert each["metadata"]["annotations"] == NO_BACKUPS
+        assert each["metadata"]["annotations"] == NO_BACKUPS | {"orchestr8.io/clone-of": "shop"}
 
 
 @pytest.mark.parametrize(("is_own", "expected"), [(True, None), (False, "local")])

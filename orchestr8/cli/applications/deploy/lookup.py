@@ -124,7 +124,7 @@ class ApplicationLookup:
     def _is_copy(self, app: LiveApplication) -> bool:
         if app.namespace == self._cluster.namespace:
             return False
-        from orchestr8.applications.clone import CLONE_OF
+        from orchestr8.api.well_known import CLONE_OF
 
         with contextlib.suppress(NotFound, Forbidden):
             namespace = self._cluster.api.get(f"/api/v1/namespaces/{app.namespace}")

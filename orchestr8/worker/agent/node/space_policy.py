@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
-from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
+from orchestr8.api.well_known import CLONE_OF
 from orchestr8.limits import MIB
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -30,8 +30,8 @@ def space_policy(assignments: Assignments) -> SpacePolicy:
     for volume in assignments.volumes():
         if (layout := layout_of(volume)).fs_type == BTRFS:
             limit = VolumeLayout(fs_type=BTRFS, size_bytes=max(growth.size_limit_bytes(volume), layout.size_bytes))
-            claim = assignments.claim_of(volume)  # that of a clone, preview or rehearsal is excluded from backups
-            is_expendable = claim is not None and is_opted_out(claim.metadata.annotations)
+            claim = assignments.claim_of(volume)
+            is_expendable = claim is not None and CLONE_OF in claim.metadata.annotations
             bounds[volume.metadata.name] = VolumeBounds(layout.reserved_bytes, limit.reserved_bytes, is_expendable)
     return SpacePolicy(bounds, functools.partial(kept_bytes, assignments.settings().spec.nodes))
 

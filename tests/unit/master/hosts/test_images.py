@@ -9,7 +9,7 @@ import pytest
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
-from orchestr8.applications.clone import CLONE_OF
+from orchestr8.api.well_known import CLONE_OF
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.clones.record import NamespaceCopy, write_step
