@@ -114,13 +114,14 @@ class Restic:
         base: WalBase | None = None,
         pause: Guard | None = None,
         guard: Guard | None = None,
+        taken_at: dt.datetime | None = None,
         on_progress: OnProgress = _ignore_progress,
     ) -> BackupRecord:
         """Back up the contents of a directory, creating the repository if necessary.
 
         restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``. With
         ``pause``, which stops the directory's writers, the backup is a live copy only if nothing better is possible.
-        With ``guard``, there is one pass, which counts unless the guard raises.
+        With ``guard``, there is one pass, which counts unless the guard raises. ``taken_at`` dates an earlier copy.
         """
         flags = [tags.MANUAL] if is_manual else []
         flags += [tags.DATABASE] if is_database and is_live_copy else []
@@ -132,7 +133,7 @@ class Restic:
                     earlier = complete_backups(await self.list_snapshots())
                     labels = [tags.LIVE_COPY, *flags] if is_live_copy and guard is None else flags
                     arguments = earlier, directory, files, volume_uid, labels, on_progress, guard
-                    return await save_backup(self._invocation, *arguments, is_database=is_database)
+                    return await save_backup(self._invocation, *arguments, is_database=is_database, taken_at=taken_at)
 
                 async def save(guard: Guard | None) -> BackupRecord:
                     return await self._creating_repository(functools.partial(attempt, guard))

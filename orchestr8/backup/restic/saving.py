@@ -43,9 +43,10 @@ async def save_backup(
     guard: Guard | None = None,
     *,
     is_database: bool = False,
+    taken_at: dt.datetime | None = None,
 ) -> BackupRecord:
     """Make one attempt. ``source`` is where restic reads ``directory``, and ``earlier`` are the complete backups."""
-    now = dt.datetime.now(dt.UTC)
+    now = taken_at or dt.datetime.now(dt.UTC)
     root = await trio.Path(directory).stat()
     shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
     labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]

@@ -73,7 +73,7 @@ class WarnAboutBackups(ReleaseStep):
         claim = await session.get(PersistentVolumeClaim, database.claim)
         if claim is not None and claim.spec.storage_class_name == LOCAL_CLASS:
             session.warn(
-                "the volume has no snapshots, so backups pause the database, and it can return only to a backup. To "
+                "the volume has no snapshots, so the database can return only to a backup, not to any second. To "
                 f"fix that: orchestr8 volume move {quote(database.claim)} -n {session.namespace} --class disk "
                 "--stop-pods"
             )

@@ -110,7 +110,9 @@ class VolumeBackupService:
         if request.mode is not None and not files.is_snapshot:
             try:
                 server = await self._find_server(request.mode)
-                return await save_copy(server, request.mode, path, lambda copy, guard: save(copy, guard=guard)), ""
+                return await save_copy(
+                    server, request.mode, path, lambda copy, guard, at: save(copy, guard=guard, taken_at=at)
+                ), ""
             except ModeUnusable as error:
                 obstacle = error.message
         # Other nodes can write to an NFS or CSI volume, and this node may not see that at once.

@@ -7,9 +7,11 @@ both the server and this worker can reach it. The pod can change it at any time,
 from __future__ import annotations
 
 import contextlib
+import datetime as dt
 import os
 import secrets
 import shutil
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -43,7 +45,7 @@ _RUNTIME_ERRORS = (ContainerNotFound, RuntimeFailed, RuntimeUnavailable)
 # Its input ends when the worker has finished or died, and it then stops and removes the copy. The copying programs have
 # their own process group, because pg_basebackup leaves a child behind. Their output may quote data, so it stays here.
 _SESSION = rf"""work=/tmp/{_TOP}/$1 script=$2 job=
-export COPY="$work/data" OWN="/lost+found/$3/"
+export COPY="$work/data" INSTANT="$work/instant" OWN="/lost+found/$3/"
 shift 3
 finish() {{
   set +e
@@ -90,9 +92,9 @@ FindServer = Callable[[BackupMode], Awaitable[ServerContainer]]  # raises ModeUn
 
 
 async def save_copy(
-    container: ServerContainer, mode: BackupMode, volume: Path, save: Callable[[Path, Guard], Awaitable[T]]
+    container: ServerContainer, mode: BackupMode, volume: Path, save: Callable[[Path, Guard, dt.datetime], Awaitable[T]]
 ) -> T:
-    """Make the copy, call ``save`` with it, and remove it. Raises ModeUnusable, or the errors of ``save``."""
+    """Make the copy, call ``save`` with it and its time, and remove it. Raises ModeUnusable or ResticFailed."""
     size_bytes = await trio.to_thread.run_sync(disk_bytes, volume, None, abandon_on_cancel=True)
     with _reading():
         disk = await trio.to_thread.run_sync(shutil.disk_usage, container.layer)
@@ -109,7 +111,8 @@ async def save_copy(
             raise ModeUnusable("the server's container cannot write to /tmp")
         with contextlib.ExitStack() as stack:
             with _reading():
-                copy = stack.enter_context(_open_below(container.layer, "tmp", _TOP, name, "data"))
+                work = stack.enter_context(_open_below(container.layer, "tmp", _TOP, name))
+                copy, started = stack.enter_context(work.subdirectory("data")), time.time()
                 await trio.to_thread.run_sync(_check_owner, copy, volume / mode.directories[0], abandon_on_cancel=True)
                 other_files = await fingerprint(volume, mode.directories)
                 await _copy(session, copy, size_bytes, disk.free - room_bytes)
@@ -117,7 +120,9 @@ async def save_copy(
                     raise ModeUnusable("other files of the volume changed meanwhile")
                 await trio.to_thread.run_sync(_copy_permissions, copy, volume, abandon_on_cancel=True)
                 copied = await fingerprint(copy.path)
-            return await save(copy.path, lambda: _intact(session, copy, copied))
+                claimed = os.stat("instant", dir_fd=work.descriptor, follow_symlinks=False).st_mtime
+            taken_at = dt.datetime.fromtimestamp(min(max(claimed, started), time.time()), dt.UTC)
+            return await save(copy.path, lambda: _intact(session, copy, copied), taken_at)
 
 
 @contextlib.asynccontextmanager

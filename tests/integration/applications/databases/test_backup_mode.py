@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import datetime as dt
 import os
 import signal
 import subprocess
@@ -64,10 +65,10 @@ class Server:
     async def back_up(
         self, kept_bytes: int = 0, before_saving: Callable[[Path], object] = str, **changes: object
     ) -> BackupRecord:
-        async def save(copy: Path, guard: Guard) -> BackupRecord:
+        async def save(copy: Path, guard: Guard, taken_at: dt.datetime) -> BackupRecord:
             before_saving(copy)
             async with open_restic(self._repository, self._directory / "work") as restic:
-                return await restic.back_up(copy, volume_uid="uid", guard=guard)
+                return await restic.back_up(copy, volume_uid="uid", guard=guard, taken_at=taken_at)
 
         container = ServerContainer(self.container.tmp.parent, lambda _: kept_bytes, self._execute)
         mode = msgspec.structs.replace(self.mode, **changes)
@@ -117,6 +118,13 @@ async def test_postgres_ignores_the_settings_of_the_application(postgres: Server
     assert restored.output("stat -c %a /data; ls -A /data").split() == ["2770", "postgres"]
     with restored.serving():
         assert restored.output(client, "-Atc", "table notes", PGOPTIONS="-c statement_timeout=0") == "kept"
+
+
+async def test_backup_has_the_time_of_its_data(postgres: Server) -> None:
+    times: list[float] = []
+    slow = f"{postgres.mode.script}sleep 1"  # as when MariaDB prepares its copy
+    backup = await postgres.back_up(0, lambda copy: times.append((copy / "../instant").stat().st_mtime), script=slow)
+    assert backup.at == dt.datetime.fromtimestamp(int(times[0]), dt.UTC)
 
 
 async def test_copy_that_may_be_incomplete_does_not_count(postgres: Server) -> None:
