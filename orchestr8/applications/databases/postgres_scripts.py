@@ -77,6 +77,7 @@ pg_ctl start -s -w -t 86400 -o "-h '' -k /tmp -c hba_file=/tmp/hba.conf -c archi
 PGOPTIONS='{SUPERUSER_OPTIONS} -c search_path=' pg_dumpall -U postgres -E SQL_ASCII >/dev/null
 """
 # Ends the recovery of a restored copy while the database still serves. With archive_mode, the replayed segments stay
-# until the node has uploaded them, as they do when the server itself recovers.
-RECOVER_POSTGRES = rf"""{_REPLAY}postgres --single -c archive_mode=on template1 </dev/null >/dev/null
+# until the node has uploaded them, as they do when the server itself recovers. Older ones are deleted, because under a
+# new name they would share no blocks with the present volume.
+RECOVER_POSTGRES = rf"""{_REPLAY}postgres --single -c archive_mode=on -c wal_recycle=off template1 </dev/null >/dev/null
 """

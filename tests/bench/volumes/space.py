@@ -178,6 +178,7 @@ def measure_trash(sizes: Sizes) -> list[Figure]:
     with _new_host() as host:
         host.create_database()
         host.fill("kept", sizes.rewound_mib)
+        host.sql("vacuum freeze", "checkpoint")  # or autovacuum would rewrite every page on both sides of the rewind
         host.start_archiving()
         host.sql("create table marker as select 1")
         time.sleep(_MARGIN_SECONDS)
