@@ -80,6 +80,10 @@ class SmallServer:
         command = ["du", "-x", "--block-size=1MB", "--threshold=10MB", "--max-depth=3"]
         return ", ".join(self.host.run(command, cwd=str(self._disk), check=False).stdout.expandtabs(1).splitlines())
 
+    def measure_build_cache_mb(self) -> int:
+        command = ["du", "-sx", "--block-size=1MB", "/var/lib/containers/storage/orchestr8-build-cache"]
+        return int((self.host.run(command, check=False).stdout or "0").split()[0])
+
     def sample(self) -> dict[str, float]:
         """Return the current levels. Memory is anonymous memory, which the kernel cannot reclaim."""
         # The lowest of several readings leaves out short-lived processes, such as restic.

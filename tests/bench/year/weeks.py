@@ -134,6 +134,9 @@ class _Year:
 
     def _take_sample(self) -> None:
         sample = self._server.sample()
+        if self._size.has_fleet:  # on this disk, the build cache takes longer to fill than the samples last
+            sample["disk MB"] -= (cache_mb := self._server.measure_build_cache_mb())
+            assert cache_mb <= self._size.disk_mb // 10, f"the build cache has {cache_mb} MB"
         if self._week > self._size.warm_up_weeks:
             self._samples.append(sample)
         shown = sample | self._count_work() | {"CPU s since boot": machine.host_cpu_seconds(self._server.host)}
