@@ -20,7 +20,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.past.scope import RewindSubject
 from orchestr8.master.storage.health.unprotected import exclusion_command
 from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, EarlierClaimData
-from orchestr8.master.storage.recovery.versions import check_settled, with_target
+from orchestr8.master.storage.recovery.versions import check_settled, snapshot_volume, with_target
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.volume_rules.matching import node_holding
 
@@ -53,6 +53,11 @@ class DataPlan:
         data = versions.choose(moment) if had_data or not moment.is_undo else None
         if versions.unread and not (data and data.snapshot and data.snapshot == moment.point):
             api.warn(f"a node that cannot be read may have data from nearer that time: {versions.unread}")
+        if data is None and moment.is_undo and had_data and self._had_snapshots(claim, at):
+            raise Conflict(
+                f"nothing was changed, because the restore point {moment.point} of claim {claim} has been deleted: "
+                "use --at with a time before that rewind"
+            )
         if data is None and not may_create and api.view.stored(CLAIM, api.namespace, claim) is None:
             raise Conflict(
                 f"claim {claim} was deleted, and no trash or backup has its data. To bring it back anyway, or with a "
@@ -80,6 +85,10 @@ class DataPlan:
                 f"{versions.describe_earliest(at)}. To go back without the data: orchestr8 rollout undo "
                 f"{self._subject.arguments}"
             )
+
+    def _had_snapshots(self, claim: str, at: dt.datetime) -> bool:
+        bound = snapshot_volume(self._api.view, self._api.namespace, claim)
+        return bound is not None and bound.volume.metadata.created_seconds < int(at.timestamp())
 
     def _warn_of_writes_in_trash(self, versions: ClaimVersions, data: EarlierClaimData) -> None:
         """If a deleted claim returns from a backup, the rewind has no present data that its undo could bring back."""

@@ -9,14 +9,16 @@ from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_entry import TrashOrigin, purged_entry
 from orchestr8.api.storage.trash_messages import TrashPurgeRequest
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Conflict, Orchestr8Error
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.writes import emit_event
 from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
-from orchestr8.rpc.methods.volumes import TRASH_PURGE
+from orchestr8.rpc.methods.volumes import SNAPSHOT_DELETE, SNAPSHOT_LIST, TRASH_PURGE, SnapshotQuery, SnapshotReference
 from orchestr8.store.plan import PlannedEvent
 
 
@@ -34,6 +36,23 @@ async def purge_entry(deps: FeatureDeps, node: str, request: TrashPurgeRequest, 
     meta = ObjectMeta(name=origin.claim, namespace=origin.namespace, uid=origin.claim_uid)
     claim = PersistentVolumeClaim(metadata=meta)
     await _emit(deps, data, user, node, claim if is_in_owning_namespace(deps.store.view(), origin) else None)
+
+
+async def purge_snapshots(deps: FeatureDeps, bound: BoundClaim, user: str) -> dict[str, int]:
+    """Delete a volume's automatic snapshots, oldest first, so that an interruption leaves no gap between the rest."""
+    claim, node, volume = bound.claim.metadata, bound.node.metadata.name, bound.volume.metadata.name
+    listed = await call_node(deps.sessions, node, SNAPSHOT_LIST, SnapshotQuery(volume=volume))
+    automatic = [each for each in listed.snapshots if each.automatic]
+    for snapshot in automatic:
+        if running := next(iter(unfinished_requests(deps.store.view(), claim.namespace)), None):
+            raise Conflict(f"operation {running.name} may need the snapshots: try again when it has finished")
+        await call_node(deps.sessions, node, SNAPSHOT_DELETE, SnapshotReference(volume=volume, id=snapshot.id))
+        data = PurgedData("snapshot", snapshot.id, claim.namespace, claim.name)
+        if snapshot.is_periodic:
+            audit_purge(deps, data, user)
+        else:
+            await record_purge(deps, data, user, node, bound.claim)
+    return {"deleted": len(automatic)}
 
 
 async def record_purge(deps: FeatureDeps, data: PurgedData, user: str, node: str, regarding: Object | None) -> None:

@@ -11,6 +11,7 @@
     POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
     POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
     POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
+    POST volumes/NS/CLAIM/purge-snapshots   delete the restore points and periodic snapshots
     GET  volumes/NS/CLAIM/await-rules       respond once the nodes route the namespace's Services to its ready pods
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
@@ -57,6 +58,7 @@ from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.route import answer_backups
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.provisioning.nas import check_export
+from orchestr8.master.storage.purges import purge_snapshots
 from orchestr8.master.storage.replication.operations import ClaimReplication, RecoverParams, UnprotectParams
 from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.manager import VolumeDataManager, restart_check
@@ -137,6 +139,8 @@ class _VolumeHandler:
                 match request.method, verb:
                     case "GET", "backup":
                         return self._backup(bound, with_notes=request.query.flag("notes"))
+                    case "POST", "purge-snapshots":
+                        return progress_response(lambda _: purge_snapshots(deps, bound, call.identity.user))
                     case "POST", "move":
                         return self._move(call, bound)
         raise NotFound(NO_SUCH_RESOURCE)

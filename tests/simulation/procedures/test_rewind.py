@@ -92,6 +92,22 @@ async def test_hundred_destructive_commands_of_an_editor_are_rewound(shop, seed,
         await check_returned_to(cluster, record)
 
 
+async def test_only_an_administrator_purges_snapshots_and_only_those_of_the_claim(shop, autojump_clock):
+    async with shop() as cluster:
+        at = await settled_time(cluster)
+        await cluster.run(release(cluster, "v2"))
+        output, line = await cluster.run(f"rollback app/shop --at {at} --yes"), f"volume purge --snapshots {FILES}"
+        present, rows = await observe(cluster), cluster.storage.last_restore_point(CLAIMS[1])
+
+        assert (await cluster.attempt(f"{line} --yes {await grant(cluster, 'admin')}")).exit_code
+        assert "--yes" in await cluster.fail(line, 1) and "not found" in await cluster.fail(f"{line} typo --yes", 3)
+        assert cluster.storage.last_restore_point(FILES)
+        assert re.search(rf"purged \d+ snapshots of {FILES}", await cluster.run(f"{line} --yes"))
+
+        assert f"of claim {FILES} has been deleted" in await cluster.fail(undo_command(output), 4)
+        assert (await observe(cluster), cluster.storage.last_restore_point(CLAIMS[1])) == (present, rows)
+
+
 async def test_rewind_is_previewed_and_undone(shop, autojump_clock):
     async with shop() as cluster:
         at, first = await settled_time(cluster), await observe(cluster)

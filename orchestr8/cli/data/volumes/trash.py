@@ -11,12 +11,14 @@ import click
 import msgspec
 
 from orchestr8.api.storage.trash_messages import TrashItem
-from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
+from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path
 from orchestr8.cli.objects.change.data_loss import describe_backup
+from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.options.arguments import yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
+from orchestr8.cli.output.printing import format_count
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.errors import BadRequest, NotFound, Unavailable
@@ -41,20 +43,29 @@ def show_deleted(cluster: Cluster, output_format: str | None) -> None:
 @click.command(
     epilog="""\b
 Examples:
-  orchestr8 volume purge data-db-0        # Delete all of this claim's data in the trash
-  orchestr8 volume purge --all --node w2  # Empty the trash of one node
+  orchestr8 volume purge data-db-0              # Delete all of this claim's data in the trash
+  orchestr8 volume purge --all --node w2        # Empty the trash of one node
+  orchestr8 volume purge --snapshots data-db-0  # Free the space of its automatic snapshots
 """
 )
 @click.argument("names", nargs=-1, metavar="[ID | CLAIM]...")
 @click.option("--all", "everything", is_flag=True, help="Purge every entry, in all namespaces.")
 @click.option("--node", metavar="NODE", help="Purge only entries on this node.")
+@click.option("--snapshots", is_flag=True, help="Delete the claims' restore points and periodic snapshots instead.")
 @yes_option
 @with_cluster
-def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str | None, yes: bool) -> None:
+def purge(
+    cluster: Cluster, names: tuple[str, ...], everything: bool, node: str | None, snapshots: bool, yes: bool
+) -> None:
     """Permanently delete volume data from the trash.
 
-    `volume list --deleted` shows the entries. Existing volumes and backups are not affected.
+    `volume list --deleted` shows the entries. The present data, VolumeSnapshots and backups are not affected.
     """
+    if snapshots:
+        if everything or node or not names:
+            raise click.UsageError("--snapshots takes the names of claims, and neither --all nor --node")
+        _purge_snapshots(cluster, names, yes)
+        return
     if bool(names) == everything:
         raise click.UsageError("specify either trash IDs or claims, or --all")
     if node is not None:
@@ -73,6 +84,20 @@ def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str 
         raise Failure(f"cannot free the space of {', '.join(failed)}", "see the warnings above")
     if everything and (skipped := [each for each in response["problems"] if node in (None, each)]):
         raise Unavailable(f"the trash of {', '.join(skipped)} was not purged: try again when the node responds")
+
+
+def _purge_snapshots(cluster: Cluster, claims: Sequence[str], yes: bool) -> None:
+    paths = {claim: claim_path(cluster, claim, "purge-snapshots") for claim in claims}
+    for claim in claims:  # a mistyped name must not leave the work half done
+        cluster.get(cluster.items(["persistentvolumeclaims", claim.rpartition("/")[2]])[0])
+    if not yes:
+        confirm(
+            f"This permanently deletes the restore points and periodic snapshots of {', '.join(claims)}. Only backups "
+            "can then take the data back, and no earlier restore can be undone. Continue?"
+        )
+    for claim, path in paths.items():
+        deleted = run_with_progress(cluster, path, {}, "deleted")["deleted"]
+        echo(f"purged {format_count(deleted, 'snapshot')} of {claim}")
 
 
 def select_items(items: Sequence[TrashItem], names: Sequence[str], namespace: str) -> list[TrashItem]:
