@@ -239,6 +239,7 @@ async def test_oldest_automatic_snapshots_go_when_too_many_or_the_volume_is_near
         (files / "big").unlink(missing_ok=True)
     assert await trim(volumes) == [("a0", False), ("a1", True), ("a2", True)]
     for number in range(3):
+        await disks.create_snapshot(SnapshotRequest(volume="pv", id=f"b{number}", automatic=True))
         request = SnapshotRequest(volume="pv", id=f"undo{number}", automatic=True, note={"restores": "a3"})
         await disks.create_snapshot(request)
     assert await trim(volumes) == [("a4", False)]
