@@ -36,6 +36,7 @@ class DataPlan:
         self._versions: list[ClaimVersions] = []
         self.items: list[EarlierClaimData] = []
         self.kept: list[str] = []
+        self.without_undo: list[str] = []  # the claims whose replaced data has left the trash
 
     async def add_claim(
         self,
@@ -77,6 +78,9 @@ class DataPlan:
             self._warn_of_writes_in_trash(versions, data)
         elif unprotected is not None:
             self.leave(unprotected, must_ask=not moment.is_undo)
+        elif moment.is_undo and had_data:
+            self.without_undo.append(claim)
+            self.kept.append(f"Claim {claim} is left as it is: the trash has no data that the rewind set aside.")
         elif moment.is_undo:
             self.kept.append(f"Claim {claim} is left as it is: that rewind set none of its data aside.")
         elif had_data or present_volume(api.view, api.namespace, claim):

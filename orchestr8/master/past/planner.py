@@ -91,6 +91,11 @@ async def plan_rewind(api: RequesterApi, target: Scope, parameters: RewindParame
             await _plan_database(api, plan, then.claim, parameters)
         else:
             plan = await plan_history(api, subject, moment, parameters, versions)
+    if plan.data.without_undo and not (plan.data.items or plan.changes):
+        raise Conflict(
+            f"nothing was changed, because the trash has no data of claim {plan.data.without_undo[0]} that the rewind "
+            "set aside: use --at with a time before that rewind"
+        )
     for data in plan.data.items:
         warn_of_damage(api, data)
     for change in plan.changes:

@@ -65,7 +65,7 @@ async def check_returned_to(cluster, record):
 
 
 def undo_command(output):
-    return re.search(r"To undo this rewind: orchestr8 (.*? rewind-\S+)", " ".join(output.split()))[1] + " --yes"
+    return re.search(r"To undo this \w+: orchestr8 (.*? rewind-\S+)", " ".join(output.split()))[1] + " --yes"
 
 
 async def grant(cluster, role):
@@ -106,6 +106,20 @@ async def test_only_an_administrator_purges_snapshots_and_only_those_of_the_clai
 
         assert f"of claim {FILES} has been deleted" in await cluster.fail(undo_command(output), 4)
         assert (await observe(cluster), cluster.storage.last_restore_point(CLAIMS[1])) == (present, rows)
+
+
+async def test_undo_is_refused_once_its_data_has_left_the_trash(tmp_path, inline_threads, monkeypatch, autojump_clock):
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",), start=writing("row")))
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.set_backup_target()
+        await cluster.run("database create postgres db --version 17 --storage-class local")
+        await cluster.run(f"volume backup {CLAIMS[1]}")
+        output = await cluster.run("database restore db --yes")
+        await cluster.run(f"volume purge {CLAIMS[1]} --yes")
+        rows = cluster.storage.lines(CLAIMS[1])
+
+        assert "the trash has no data of claim db-postgres17" in await cluster.fail(undo_command(output), 4)
+        assert cluster.storage.lines(CLAIMS[1]) == rows
 
 
 async def test_rewind_is_previewed_and_undone(shop, autojump_clock):

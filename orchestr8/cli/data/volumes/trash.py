@@ -93,11 +93,12 @@ def _purge_snapshots(cluster: Cluster, claims: Sequence[str], yes: bool) -> None
     if not yes:
         confirm(
             f"This permanently deletes the restore points and periodic snapshots of {', '.join(claims)}. Only backups "
-            "can then take the data back, and no earlier restore can be undone. Continue?"
+            "and the trash can then take the data back, or undo a restore. Continue?"
         )
     for claim, path in paths.items():
         deleted = run_with_progress(cluster, path, {}, "deleted")["deleted"]
         echo(f"purged {format_count(deleted, 'snapshot')} of {claim}")
+    echo("The space returns within a minute. For replaced data in the trash, see `orchestr8 volume list --deleted`.")
 
 
 def select_items(items: Sequence[TrashItem], names: Sequence[str], namespace: str) -> list[TrashItem]:
@@ -111,7 +112,7 @@ def select_items(items: Sequence[TrashItem], names: Sequence[str], namespace: st
         if not any(matches(item, name) for item in items):
             raise NotFound(
                 f'"{name}" is neither a trash ID nor a claim of namespace "{namespace}" with data in the trash: see '
-                "`orchestr8 volume list --deleted`"
+                "`orchestr8 volume list --deleted`, or add --snapshots"
             )
     return [item for item in items if any(matches(item, name) for name in names)]
 
