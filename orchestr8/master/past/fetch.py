@@ -159,7 +159,7 @@ class Fetch:
         except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
             if "No space left on device" in error.log:
                 raise OperationFailed(
-                    "the node's disk or the claim's size limit has no room to replay the WAL. Delete the copies "
+                    "replaying the WAL needs more space than the node's disk or the claim has. Delete the copies "
                     "that you do not need, and purge their data from the trash",
                     "orchestr8 volume list",
                 ) from error

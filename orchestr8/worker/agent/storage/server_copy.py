@@ -101,7 +101,7 @@ async def save_copy(
     room_bytes = max(disk.free - container.kept_bytes(disk.total), 0) * 3 // 4  # volumes may need the rest
     if size_bytes > room_bytes:
         needed = format_bytes(-(-size_bytes // MIB) * MIB)
-        raise ModeUnusable(f"the node's disk has no room for a temporary copy of {needed}")
+        raise ModeUnusable(f"the node's disk has too little free space for a temporary copy of {needed}")
     name = secrets.token_hex(8)
     command = ("sh", "-ec", _SESSION, "sh", name, mode.script, "/".join(mode.directories), *mode.programs)
     async with _running(container, command) as session:

@@ -148,7 +148,7 @@ async def test_copy_never_fills_the_disk(postgres: Server) -> None:
     try:
         (layer / "tmp").mkdir()
         os.chown(layer / "tmp", 999, 999)
-        await postgres.assert_refused("has no room", kept_bytes=390 << 20)
+        await postgres.assert_refused("has too little free space", kept_bytes=390 << 20)
         grow = 'for n in $(seq 30); do head -c 10000000 /dev/zero >"$COPY/$n"; done; sleep 3600'
         await postgres.assert_refused("ran short of space", kept_bytes=200 << 20, script=grow)
     finally:
