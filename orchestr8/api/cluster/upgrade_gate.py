@@ -37,6 +37,7 @@ class Feature(Enum):
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
     REQUEST_LOG = "0.4.0", "log requests"
     SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
+    CONTINUOUS_BACKUPS = "0.4.0", "back up a volume after each change"
 
     def __init__(self, since: str, action: str) -> None:
         self.since, self.action = since, action

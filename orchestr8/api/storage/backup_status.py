@@ -13,6 +13,9 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.volume import PersistentVolume
 
 BACKUP_STATUS = "orchestr8.io/backup-status"
+# A continuous backup starts one period after the last one, and has the rest of five minutes to finish.
+PERIOD_SECONDS, UPLOAD_SECONDS = 210, 90
+_CHECK_SECONDS, _CHECK_SLACK_SECONDS = 45, 15
 _ERROR_CHARS_MAX = 500
 
 
@@ -66,6 +69,45 @@ class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", o
     lost_at: dt.datetime | None = None
 
 
+class BackupCost(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What one continuous backup took, in seconds. ``check`` is the processor time of a search for changes."""
+
+    processor: float = 0.0
+    check: float = 0.0
+    pause: float = 0.0
+    elapsed: float = 0.0
+
+
+class ChangeWatch(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The state of a volume's continuous backups. Its data had the ``version`` that is in the target at ``at``.
+
+    ``unsaved_since`` is set if it may have changed after that time. ``tidied_at`` is when the repository was last
+    checked and pruned.
+    """
+
+    at: dt.datetime
+    version: str = ""
+    unsaved_since: dt.datetime | None = None
+    period_seconds: int = PERIOD_SECONDS
+    cost: BackupCost = BackupCost()
+    tidied_at: dt.datetime | None = None
+
+    @property
+    def check_seconds(self) -> float:
+        """Return how often the leader looks for a change."""
+        return _CHECK_SECONDS * self.period_seconds / PERIOD_SECONDS
+
+    @property
+    def check_lag(self) -> dt.timedelta:
+        """Return how long a change can stay unnoticed."""
+        return dt.timedelta(seconds=self.check_seconds + _CHECK_SLACK_SECONDS)
+
+    @property
+    def interval(self) -> dt.timedelta:
+        """Return how long a change takes to reach the target."""
+        return dt.timedelta(seconds=self.period_seconds + max(UPLOAD_SECONDS, self.cost.elapsed))
+
+
 class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """``failure`` is the latest attempt if it failed, and ``verified`` is the latest trial restore."""
 
@@ -74,6 +116,7 @@ class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="came
     failure: Attempt | None = None
     verified: Attempt | None = None
     archive: ArchiveStatus | None = None
+    watch: ChangeWatch | None = None
 
 
 def read_backup_status(volume: PersistentVolume) -> VolumeBackupStatus:

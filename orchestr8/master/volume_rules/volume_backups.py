@@ -15,6 +15,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_outage, read_target
+from orchestr8.master.volume_rules.exposure import is_continuous, saved_until
 from orchestr8.store.view import View
 from orchestr8.util.clock import LONG_AGO, is_future, past_time
 
@@ -64,6 +65,12 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
     elif status.last.may_be_inconsistent:
         state = CHANGED
     return BackupHealth(state=state, last=status.last, verified=status.verified, error=error)
+
+
+def protected_until(view: View, volume: PersistentVolume, now: dt.datetime) -> dt.datetime | None:
+    """Return the time up to which the target has every write to the volume, or None without a backup."""
+    claim, target = claim_of(view, volume), read_target(view)
+    return saved_until(view, volume, claim, status_in(target, volume), now) if claim and target else None
 
 
 def claim_of(view: View, volume: PersistentVolume) -> PersistentVolumeClaim | None:
