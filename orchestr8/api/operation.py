@@ -25,7 +25,7 @@ PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
 BACKUP, RESTORE, MOVE, RELEASE = "Backup", "Restore", "Move", "Release"
 WATCH = "Watch"  # follows a Release, and has its parameters
-DATABASE_UPGRADE = "DatabaseUpgrade"
+DATABASE_UPGRADE, NODE_RESTORE = "DatabaseUpgrade", "NodeRestore"
 REWIND, REWIND_POINT_PREFIX = "Rewind", "rewind-"
 PREVIOUS, REVISION_PREFIX, BACKUP_PREFIX = "previous", "revision/", "backup/"  # moments of a rewind
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
@@ -48,13 +48,19 @@ class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fi
 class RestoreParameters(_Parameters, frozen=True):
     """``source`` is "latest", or the ID of a backup or trash entry. ``source_claim`` is NAMESPACE/CLAIM.
 
-    With ``at``, "latest" is the data as of that time.
+    With ``at``, "latest" is the data as of that time. With ``lost_host``, the volume must still be on that host, which
+    counts as lost even if it returns meanwhile.
     """
 
     source: str = ""
     source_claim: str = ""
     node: str = ""
     at: PointInTime | None = None
+    lost_host: str = ""
+
+
+class NodeRestoreParameters(_Parameters, frozen=True):
+    same_instant: bool = False
 
 
 class MoveParameters(_Parameters, frozen=True):
@@ -67,11 +73,13 @@ class RewindParameters(_Parameters, frozen=True):
     """``to`` names a moment: a time, a restore point, revision/N, "previous", or for a database backup/ID.
 
     ``include`` has the shared parts that go back too, such as database/db. ``token`` identifies the plan that the user
-    has confirmed. ``image`` is for a database that returns to another major version.
+    has confirmed. ``image`` is for a database that returns to another major version. Without ``objects``, only the
+    data returns to a time.
     """
 
     to: Annotated[str, msgspec.Meta(max_length=100)] = PREVIOUS
     data: bool = True
+    objects: bool = True
     include: Annotated[
         tuple[Annotated[str, msgspec.Meta(pattern=r"^[a-z]{1,30}/[-a-z0-9.]{1,253}\Z")], ...],
         msgspec.Meta(max_length=50),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from orchestr8.api.cluster.drain import DRAIN
-from orchestr8.api.operation import BACKUP, DATABASE_UPGRADE, MOVE, RELEASE, RESTORE, REWIND, WATCH
+from orchestr8.api.operation import BACKUP, DATABASE_UPGRADE, MOVE, NODE_RESTORE, RELEASE, RESTORE, REWIND, WATCH
 from orchestr8.master.applications.release import perform_release
 from orchestr8.master.applications.undo import undo_release
 from orchestr8.master.applications.watch import perform_watch
@@ -13,6 +13,8 @@ from orchestr8.master.clones.operation import perform_clone, undo_clone
 from orchestr8.master.clones.request import CLONE
 from orchestr8.master.databases.upgrade import perform_upgrade, undo_upgrade
 from orchestr8.master.drain.operation import perform_drain, undo_drain
+from orchestr8.master.node_restore.fencing import unfence_step
+from orchestr8.master.node_restore.operation import perform_node_restore, undo_node_restore
 from orchestr8.master.operations.declarations import (
     declare_backup,
     declare_clone,
@@ -47,5 +49,9 @@ OPERATION_TYPES = {
     DRAIN: OperationType(perform_drain, declare_drain, undo_drain, is_cluster_wide=True),
     DATABASE_UPGRADE: _confirmed(OperationType(perform_upgrade, declare_upgrade, undo_upgrade)),
     REWIND: _confirmed(OperationType(perform_rewind, declare_rewind, undo_rewind, release_all_step)),
+    # Its restores declare what they use, in their own namespaces.
+    NODE_RESTORE: OperationType(
+        perform_node_restore, lambda *_: (), undo_node_restore, unfence_step, is_cluster_wide=True
+    ),
     CLONE: OperationType(perform_clone, declare_clone, undo_clone),
 }

@@ -28,7 +28,7 @@ from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
     *("app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit", "live"),
-    *("rewind", "site-checks", "volumes", "reach", "why"),
+    *("node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
 )
 
 
@@ -54,6 +54,8 @@ def _import_handler(name: str) -> OwnRoute:
             from orchestr8.master.dashboard.edit import answer
         case "live":
             from orchestr8.master.dashboard.live import answer
+        case "node-restores":
+            from orchestr8.master.node_restore.route import answer
         case "rewind":
             from orchestr8.master.past.route import answer
         case "site-checks":

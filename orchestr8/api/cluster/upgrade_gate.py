@@ -32,6 +32,7 @@ class Feature(Enum):
     CALLS = "0.4.0", "release with --calls"
     RESOURCE_LIMITS = "0.4.0", "release with --memory or --cpu"
     REWIND = "0.4.0", "roll back or rewind (`rollout undo deploy/NAME` works meanwhile)"
+    NODE_RESTORE = "0.4.0", "restore a node (`volume restore` works meanwhile)"
     DEVELOPERS = "0.4.0", "give a namespace to a developer"
     EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"

@@ -39,6 +39,7 @@ RESTORE_POINT_DELETED = "RestorePointDeleted"  # event reason: a full volume has
 AWAITS_RESTORE = "orchestr8.io/awaits-restore"  # claim annotation: a backup or trash entry; pods wait for any restore
 RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
 NO_BACKUP = "no-backup"  # its value once the leader has found neither the data nor a backup
+SAME_INSTANT = "same-instant"  # its value until the leader has chosen one instant for the claims of an application
 
 
 class TopologySelectorLabelRequirement(ApiStruct, frozen=True, kw_only=True):

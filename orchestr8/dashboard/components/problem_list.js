@@ -149,13 +149,14 @@ function affectedWorkloads(group) {
   );
 }
 
-/** Lists the problems that follow from `cause`. Each keeps its own remedy, such as the restore of a claim. */
+/** Lists the problems that follow from `cause`. A remedy that several share, such as a node's restore, is shown once. */
 function effectList(cause, effects, buttonsOf) {
   const item = (problem) => {
     const isNamed = problem.hurts === cause.hurts || problem.cause.startsWith(`${problem.hurts} `);
     const text = h("p", !isNamed && [subjectLink(problem), ": "], problem.cause);
     const step = buttonsOf(problem) ?? (problem.reason.startsWith("Volume") && nextStep(problem));
-    return h("li", h("div", { class: "row cause" }, text, step), problem.remedy !== cause.remedy && remedyOf(problem));
+    const isFirst = [cause, ...effects].find(({ remedy }) => remedy === problem.remedy) === problem;
+    return h("li", h("div", { class: "row cause" }, text, step), isFirst && remedyOf(problem));
   };
   const list = (items) => h("ul", { class: "effects", "aria-label": "Consequences" }, items.map(item));
   const rest = effects.slice(EFFECTS_SHOWN);

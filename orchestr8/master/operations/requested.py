@@ -372,7 +372,7 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
 
 
 def _is_child(run: OperationRun) -> bool:
-    others = unfinished_requests(run.deps.store.view(), run.operation.namespace)
+    others = unfinished_requests(run.deps.store.view())
     return any(is_generated_for(run.operation.obj.metadata.uid, each.obj.metadata.uid) for each in others)
 
 

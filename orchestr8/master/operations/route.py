@@ -129,18 +129,19 @@ async def _create(
     return operation
 
 
-async def start_child(run: OperationRun, spec: OperationSpec) -> str:
+async def start_child(run: OperationRun, spec: OperationSpec, namespace: str = "") -> str:
     """Start an operation as a part of another, unless an earlier attempt has started it, and return its name.
 
-    The child begins at once, because it would otherwise wait for the resources and the turn that its parent holds.
+    The child begins at once, because it would otherwise wait for the resources and the turn that its parent holds. By
+    default it is in its parent's namespace.
     """
     deps, parent = run.deps, run.operation.obj.metadata
-    for each in operations_in(deps.store.view(), parent.namespace):
+    for each in operations_in(deps.store.view(), namespace := namespace or parent.namespace):
         is_same = (each.spec.target, each.spec.parameters) == (spec.target, spec.parameters)
         if is_same and is_generated_for(each.obj.metadata.uid, parent.uid):
             return each.name
     owned = dataclasses.replace(deps, names=deps.names.for_owner(parent.uid))
-    child = new_operation(owned, deps.store.view(), run.requester, parent.namespace, spec).with_status(uses=())
+    child = new_operation(owned, deps.store.view(), run.requester, namespace, spec).with_status(uses=())
     await run.write(lambda _: TransactionStep((unchanged(child.obj),), (put(child.obj),)))
     await deps.store.read_barrier()
     return child.name

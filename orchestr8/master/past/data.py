@@ -20,11 +20,11 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.past.scope import RewindSubject
 from orchestr8.master.storage.health.unprotected import exclusion_command
 from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, EarlierClaimData
+from orchestr8.master.storage.recovery.instants import DataSpan, describe_gap
 from orchestr8.master.storage.recovery.versions import check_settled, snapshot_volume, with_target
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.volume_rules.matching import node_holding
 
-_AGREEMENT = dt.timedelta(seconds=2)  # times are typed in whole seconds, and the archive has only those
 _CANDIDATES_MAX = 50
 
 
@@ -130,15 +130,28 @@ class DataPlan:
         fate = "starts empty" if data.reason == TEMPORARY else "is left as it is"
         self.kept.append(f"The {data.name} {fate} ({data.why}).")
 
+    def spans(self, at: dt.datetime | None) -> list[DataSpan]:
+        """Return the times for which each claim's data stands, given the time for which it was chosen."""
+        versions, now = {each.claim: each for each in self._versions}, self._api.deps.clock.now()
+        return [
+            versions[each.claim].span_of(each, at, now)
+            if at and each.claim in versions
+            else DataSpan(each.claim, each.at, each.at)
+            for each in self.items
+        ]
+
     def agreeing_time(self, at: dt.datetime, earliest: dt.datetime) -> dt.datetime | None:
         """If the claims return to different times, return the last second in this range that gives them the same."""
-        if _agree(self.items):
+        now, spans = self._api.deps.clock.now(), self.spans(at)
+        if not describe_gap(spans):
             return None
         seconds = {_next_second(time) for each in self._versions for time in each.times()}
+        seconds |= {each.until.replace(microsecond=0) for each in spans if each.until > each.at}
         for candidate in sorted((each for each in seconds if earliest < each <= at), reverse=True)[:_CANDIDATES_MAX]:
             with suppress(Conflict):  # the archive has a gap there
-                chosen = [each.choose(DataMoment(candidate)) for each in self._versions]
-                if all(each and each.at <= candidate for each in chosen) and _agree(filter(None, chosen)):
+                chosen = ((each, each.choose(DataMoment(candidate))) for each in self._versions)
+                spans = [each.span_of(data, candidate, now) for each, data in chosen if data and data.at <= candidate]
+                if len(spans) == len(self._versions) and not describe_gap(spans):
                     return candidate
         return None
 
@@ -167,11 +180,6 @@ class DataPlan:
 
 def by_claim(unprotected: Iterable[UnprotectedData]) -> Mapping[str, UnprotectedData]:
     return {each.claim: each for each in unprotected if each.claim}
-
-
-def _agree(data: Iterable[EarlierClaimData]) -> bool:
-    times = [each.at for each in data]
-    return not times or max(times) - min(times) < _AGREEMENT
 
 
 def _next_second(time: dt.datetime) -> dt.datetime:

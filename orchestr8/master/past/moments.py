@@ -64,7 +64,7 @@ async def resolve_moment(
     to, snapshots = parameters.to, [each for found in versions.values() for each in found.snapshots]
     if parameters.names_time:
         at = time_of(to)
-        _check_time(api, subject, at)
+        _check_time(api, subject, at, needs_history=parameters.objects)
         point = _point_within_second(subject, snapshots, at)
         data = DataMoment(notes.taken_at(point).astimezone(at.tzinfo), point.id) if point else DataMoment(at)
         return PastMoment(at, data if parameters.data else None)
@@ -164,9 +164,9 @@ def _point_within_second(
     return min(within, key=notes.order_of, default=None)
 
 
-def _check_time(api: RequesterApi, subject: RewindSubject, at: dt.datetime) -> None:
+def _check_time(api: RequesterApi, subject: RewindSubject, at: dt.datetime, *, needs_history: bool = True) -> None:
     age_seconds = (api.deps.clock.now() - at).total_seconds()
-    if subject.scope.kind == DATABASE and age_seconds >= 0:  # it needs no history, and backups may be older
+    if (subject.scope.kind == DATABASE or not needs_history) and age_seconds >= 0:  # backups outlive the history
         return
     if not 0 <= age_seconds <= REWIND_SECONDS:
         raise BadRequest(f"{show_time(at, at)} is not within the last seven days: choose another time")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -13,21 +13,22 @@ from orchestr8.api.meta import Object
 from orchestr8.api.operation import BACKUP_PREFIX, CLAIM, PREVIOUS, REVISION_PREFIX, RewindParameters
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.applications.boundary import APPLICATION, DATABASE, WORKLOAD_KINDS, Ref, Scope
-from orchestr8.errors import Conflict
+from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_RELEASE, ACTING_REVERT, ACTING_UNDO
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.past.data import by_claim
 from orchestr8.master.past.databases import choose_backup, find_database, switched_database, versions_at, warn_of_damage
 from orchestr8.master.past.history_planner import plan_history
 from orchestr8.master.past.moments import PastMoment, resolve_moment
 from orchestr8.master.past.objects import Change, database_changes
-from orchestr8.master.past.plan import RewindPlan, key_in, new_plan
+from orchestr8.master.past.plan import RewindPlan, find_unprotected, key_in, new_plan
 from orchestr8.master.past.scope import find_subject
 from orchestr8.master.past.stopping import resumed
 from orchestr8.master.past.template_planner import check_not_paused, plan_templates
-from orchestr8.master.past.versions import label_of
+from orchestr8.master.past.versions import NamespaceVersion, label_of
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.object_state import pods_of
 from orchestr8.master.status.problems.loaded_images import missing_image_problem
@@ -68,6 +69,8 @@ async def plan_rewind(api: RequesterApi, target: Scope, parameters: RewindParame
     """Add warnings to ``api``. Raises an error if the rewind is impossible."""
     await api.deps.store.read_barrier()
     subject = find_subject(api.view, api.namespace, target)
+    if not parameters.objects and not (parameters.data and parameters.names_time and subject.workloads):
+        raise BadRequest("objects: only the data of an existing application can go back alone, and only to a time")
     is_database = subject.scope.kind == DATABASE
     if is_database and parameters.data and parameters.to.startswith(BACKUP_PREFIX):
         plan = new_plan(api, subject, PastMoment(None, None, {}), parameters)
@@ -80,7 +83,9 @@ async def plan_rewind(api: RequesterApi, target: Scope, parameters: RewindParame
         claims = claims_of_point(api.view, api.namespace, subject.scope) if needs_points else []
         versions = await read_versions(api.deps, api.namespace, claims)
         moment = await resolve_moment(api, subject, parameters, versions)
-        if moment.revisions is not None:
+        if not parameters.objects:
+            plan = await _plan_data(api, new_plan(api, subject, moment._replace(revisions={}), parameters), versions)
+        elif moment.revisions is not None:
             plan = await plan_templates(api, new_plan(api, subject, moment, parameters), versions)
         elif is_database and moment.data and not moment.data.is_undo:
             plan, database = new_plan(api, subject, moment._replace(revisions={}), parameters), find_database(subject)
@@ -103,6 +108,18 @@ async def plan_rewind(api: RequesterApi, target: Scope, parameters: RewindParame
     if not parameters.rolls_out:
         _add_other_workloads(api, plan)
         _check_can_stop(api, plan)
+    return plan
+
+
+async def _plan_data(api: RequesterApi, plan: RewindPlan, versions: Mapping[str, ClaimVersions]) -> RewindPlan:
+    """Only the claims that the subject uses now go back. All its workloads stop, so that none sees a part of that."""
+    boundary, moment = boundaries_in(api.view, api.namespace).of(plan.subject.scope), plan.moment.data
+    assert moment is not None
+    plan.claims = [each for each in boundary.claims if each in versions and plan.may_change(Ref(CLAIM, each))]
+    plan.workloads = [key_in(api, each) for each in boundary.workloads]
+    unprotected = by_claim(find_unprotected(api, plan.workloads, [NamespaceVersion(api)]))
+    for claim in plan.claims:
+        await plan.data.add_claim(versions[claim], moment, unprotected.get(claim), had_data=True)
     return plan
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Iterator
 
 import msgspec
 
 from orchestr8.api.operation import CLAIM, RewindParameters
 from orchestr8.api.workloads.revision_list import Document
-from orchestr8.applications.boundary import WORKLOAD_KINDS, Ref
+from orchestr8.applications.boundary import DATABASE, WORKLOAD_KINDS, Ref
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.rollback import restored_template
 from orchestr8.manifests import yaml_values
@@ -18,7 +19,9 @@ from orchestr8.master.past.objects import TemplateChange, document_version
 from orchestr8.master.past.plan import RewindPlan
 from orchestr8.master.past.planner import workload_permission
 from orchestr8.master.past.versions import label_of
-from orchestr8.master.storage.recovery.versions import snapshot_volume
+from orchestr8.master.state.boundaries import boundaries_in
+from orchestr8.master.storage.recovery.instants import DataSpan, describe_gap, group_of
+from orchestr8.master.storage.recovery.versions import present_span, snapshot_volume
 from orchestr8.master.storage.restore_points.claims import call_nodes
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, ChangeSummary, SnapshotReference
 from orchestr8.store.command import Key
@@ -42,11 +45,15 @@ class TemplatePreview(_Preview, frozen=True):
 
 
 class DataPreview(_Preview, frozen=True):
-    """``database`` is the one that stores its data in the claim. ``files`` has the changes since a restore point."""
+    """``database`` is the one that stores its data in the claim. ``files`` has the changes since a restore point.
+
+    The claim had the same data from ``at`` until at least ``until``.
+    """
 
     claim: str
     database: str
     at: dt.datetime
+    until: dt.datetime
     origin: str
     files: ChangeSummary | None = None
 
@@ -60,8 +67,9 @@ class SharedPreview(_Preview, frozen=True):
 class RewindPreview(_Preview, frozen=True):
     """The objects return to ``at`` if the plan ``uses_history``, and otherwise only the ``templates`` do.
 
-    ``change`` is what followed the restore point. If the claims return to different times, they have the same one at
-    ``agrees_at``. A plan with a ``refusal`` can run only if more of its ``shared`` parts are included.
+    ``change`` is what followed the restore point. ``gap`` says how far apart the data of the ``applications`` will be,
+    including the claims that stay as they are. Those that go back would have the same time at ``agrees_at``. A plan
+    with a ``refusal`` can run only if more of its ``shared`` parts are included.
     """
 
     token: str
@@ -73,6 +81,8 @@ class RewindPreview(_Preview, frozen=True):
     changes: list[str]
     templates: list[TemplatePreview]
     data: list[DataPreview]
+    gap: str
+    applications: list[str]
     agrees_at: dt.datetime | None
     shared: list[SharedPreview]
     remarks: list[str]
@@ -90,6 +100,8 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
             await change.send(api, dry_run=True)
     templates = [each for each in plan.changes if isinstance(each, TemplateChange) and each.revision]
     files, moment = await _changed_files(api, plan), plan.moment
+    spans = plan.data.spans(moment.at)
+    users = {user for each in plan.claims for user in group_of(api.view, api.namespace, each).users}
     return RewindPreview(
         token=plan.token,
         scope=str(plan.subject.scope),
@@ -104,11 +116,14 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
                 claim=e.claim,
                 database=_database_in(api, plan, e.claim),
                 at=e.at,
+                until=span.until,
                 origin=e.origin,
                 files=files.get(e.claim),
             )
-            for e in plan.data.items
+            for e, span in zip(plan.data.items, spans, strict=True)
         ],
+        gap=describe_gap([*spans, *_kept_spans(api, plan)]) if spans and parameters.data else "",
+        applications=sorted(map(str, users)),
         agrees_at=_agreeing_time(plan),
         shared=[
             SharedPreview(name=name, users=[*map(str, part.users)], is_included=name in plan.sharing.included)
@@ -121,6 +136,20 @@ async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindP
         refusal=plan.refusal,
         warnings=list(api.warnings),
     )
+
+
+def _kept_spans(api: RequesterApi, plan: RewindPlan) -> Iterator[DataSpan]:
+    """Yield the claims that keep their present data beside those that go back.
+
+    A claim that the application will no longer use does not count, such as that of a database's other major version.
+    """
+    view, namespace, restored = api.view, api.namespace, {each.claim for each in plan.data.items}
+    if plan.subject.scope.kind == DATABASE:
+        related = {claim for each in plan.claims for claim in group_of(view, namespace, each).claims} - {*plan.claims}
+    else:
+        related = set(boundaries_in(view, namespace).of(plan.subject.scope).claims) - {*plan.later_claims}
+    for claim in sorted(related - restored):
+        yield from filter(None, [present_span(view, namespace, claim, api.deps.clock.now())])
 
 
 def _agreeing_time(plan: RewindPlan) -> dt.datetime | None:

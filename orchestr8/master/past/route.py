@@ -72,6 +72,7 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
 def _query_parameters(call: Call) -> RewindParameters:
     query = call.request.query
     fields = {"to": query.text("to"), "data": query.text("data") != "false", "image": query.text("image")}
+    fields["objects"] = query.text("objects") != "false"
     try:
         return msgspec.convert(
             fields | {"include": [*filter(None, query.text("include").split(","))]}, RewindParameters

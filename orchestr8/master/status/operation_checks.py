@@ -69,7 +69,7 @@ async def perform_and_confirm(kind: OperationType, run: OperationRun) -> None:
             _check_keeps_repair(view, run.operation)
         pods = _affected_pods(view, run.operation)
         workloads = {top_owner(view, pod) for pod in pods if is_working(pod, now)}
-        await record_served(run, _dependent_hosts(view, run.operation.namespace, pods), workloads)
+        await record_served(run, dependent_hosts(view, run.operation.namespace, pods), workloads)
         await kind.perform(run)
     if not run.operation.is_finished:
         await _confirm(run)
@@ -280,7 +280,7 @@ def _affected_pods(view: View, operation: Operation) -> list[Pod]:
     return [pod for pod in pods if uses_claim(pod, _claim_of(spec))]
 
 
-def _dependent_hosts(view: View, namespace: str, pods: Sequence[Pod]) -> list[str]:
+def dependent_hosts(view: View, namespace: str, pods: Sequence[Pod]) -> list[str]:
     """Return the sites that the pods serve, and those that depend on their other Services."""
     services = [each for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels)]
     names, sites = {each.metadata.name for each in services}, site_services(view, namespace)

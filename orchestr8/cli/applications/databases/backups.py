@@ -11,7 +11,7 @@ from orchestr8.cli.applications.databases.lookup import DATABASES_PATH, find_dat
 from orchestr8.cli.applications.rollouts.rollout import wait_for_rollouts, workloads_among
 from orchestr8.cli.data.volumes.restarted_pods import timeout_option
 from orchestr8.cli.objects.operations.progress import run_with_progress
-from orchestr8.cli.objects.operations.rewind import RewindRequest, rewind
+from orchestr8.cli.objects.operations.rewind import RewindRequest, rewind, same_instant_option
 from orchestr8.cli.options.arguments import output_option, yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.options.completion import complete_names
@@ -61,6 +61,7 @@ Examples:
 @click.option("--at", metavar="TIME", help=AT_HELP)
 @click.option("--from", "source", metavar="ID", help="The ID of a backup; default: latest.")
 @click.option("--image", default="", metavar="IMAGE", help="Image for another major version; default: its earlier one.")
+@same_instant_option
 @click.option("--dry-run", is_flag=True, help="Show the plan without changing anything.")
 @yes_option
 @timeout_option
@@ -71,6 +72,7 @@ def restore(
     at: str | None,
     source: str | None,
     image: str,
+    same_instant: bool,
     dry_run: bool,
     yes: bool,
     wait_seconds: float,
@@ -87,7 +89,7 @@ def restore(
         to = parse_time(at, cluster.clock.now()).isoformat()
         echo(f"--at {at} means {format_time(to)}", err=True)
     request = RewindRequest(cluster.namespace, f"database/{database.name}", to, image=image)
-    plan = rewind(cluster, request, dry_run=dry_run, yes=yes)
+    plan = rewind(cluster, request, dry_run=dry_run, yes=yes, same_instant=same_instant)
     if wait_seconds and not dry_run:
         wait_for_rollouts(cluster, workloads_among(cluster, plan["restarted"], cluster.namespace), wait_seconds)
 

@@ -16,7 +16,14 @@ from orchestr8.cli.applications.rollouts.rollout import (
     workloads_among,
 )
 from orchestr8.cli.applications.rollouts.timeline import print_timeline
-from orchestr8.cli.objects.operations.rewind import RewindRequest, has_terminal, include_option, rewind, target_of
+from orchestr8.cli.objects.operations.rewind import (
+    RewindRequest,
+    has_terminal,
+    include_option,
+    rewind,
+    same_instant_option,
+    target_of,
+)
 from orchestr8.cli.objects.selection import SelectionOptions
 from orchestr8.cli.options.arguments import yes_option
 from orchestr8.cli.options.cluster import with_cluster
@@ -47,6 +54,7 @@ Examples:
 @with_data_option
 @to_point_option
 @include_option
+@same_instant_option
 @yes_option
 @with_cluster
 def rollback(
@@ -75,10 +83,14 @@ def rollback(
         to = parse_time(at, cluster.clock.now()).isoformat()
         request = RewindRequest(items[0].namespace, target_of(items[0]), to, include=options["include"])
         wait_seconds = duration_seconds(options["timeout"])
-        plan = rewind(cluster, request, dry_run=options["dry_run"], yes=options["yes"])
+        plan = rewind(
+            cluster, request, dry_run=options["dry_run"], yes=options["yes"], same_instant=options["same_instant"]
+        )
         if options["wait"] and not options["dry_run"]:
             wait_for_rollback(cluster, workloads_among(cluster, plan["restarted"], request.namespace), wait_seconds)
         return
+    if options["same_instant"] and not with_data and point is None:
+        raise click.UsageError("--same-instant needs --at, --with-data or --to-point: a plain rollback changes no data")
     interactive = not with_data and point is None and not to_revision
     has_timeline = is_app and interactive and print_timeline(cluster, items[0])
     if has_timeline and _is_deleted(cluster, items[0]):

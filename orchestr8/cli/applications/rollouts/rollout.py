@@ -211,6 +211,7 @@ def undo_rollouts(
     to_point: str | None,
     yes: bool,
     include: tuple[str, ...],
+    same_instant: bool = False,
     is_kubectl_form: bool = True,
     lists_revisions: bool = True,
 ) -> None:
@@ -251,7 +252,7 @@ def undo_rollouts(
         to = to_point or (f"{REVISION_PREFIX}{to_revision}" if to_revision else PREVIOUS)
         request = RewindRequest(item.namespace, target_of(item), to, with_data, include)
         if with_data:
-            names = rewind(cluster, request, dry_run=dry_run, yes=yes)["restarted"]
+            names = rewind(cluster, request, dry_run=dry_run, yes=yes, same_instant=same_instant)["restarted"]
         else:
             plan = roll_out(cluster, request, dry_run=dry_run, asks=asks, shows_diff=interactive)
             names = [each["workload"] for each in plan["templates"]]

@@ -15,10 +15,13 @@ from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.objects.workloads.rollouts import Document, PodProblemFinder, with_problem
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import FAILED, TIMED_OUT, Failure
+from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, duration_seconds
 from orchestr8.errors import Forbidden, Orchestr8Error
+from orchestr8.util.terminal_text import sanitized
 
 _POLL_SECONDS = 0.2
+_LACKS_DATA = ("VolumeNodeDown", "VolumeDataMissing", "VolumeWaiting", "VolumeRestorePending")
 timeout_option = click.option(
     "--timeout",
     "wait_seconds",
@@ -34,7 +37,7 @@ timeout_option = click.option(
 def waiting_for_pods(cluster: Cluster, claim: str, wait_seconds: float) -> Iterator[None]:
     """After the block, wait for the claim's pods. Raises Failure if they were ready before, and no longer are.
 
-    Otherwise the command only warns, because the pods may need the restore of another claim too.
+    Otherwise the command only warns. It does not wait for a pod that lacks the data of another claim.
     """
     claim = claim.rpartition("/")[2]
     before = _pods_using(cluster, claim) if wait_seconds else []
@@ -47,11 +50,19 @@ def waiting_for_pods(cluster: Cluster, claim: str, wait_seconds: float) -> Itera
 
 def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Failure | None:
     deadline, finder = cluster.clock.monotonic_seconds() + wait_seconds, PodProblemFinder(cluster)
+    own = f"claim {claim}:"
     with printing.ProgressLine() as progress:
         while not (pods := _pods_using(cluster, claim)) or not all(map(document_is_ready, pods)):
             timed_out = cluster.clock.monotonic_seconds() >= deadline
             if waiting := [each for each in pods if not document_is_ready(each)]:
                 finder.check(waiting[0], force=timed_out)
+            if (
+                (problem := finder.problem)
+                and problem["reason"] in _LACKS_DATA
+                and not problem["cause"].startswith(own)
+            ):
+                echo(sanitized(f"note: its pods also need {problem['cause']}\n  next: {problem['remedy']}"), err=True)
+                return None
             if timed_out or finder.is_persistent:
                 message = f"the data of {claim} is in place, but its pods are not ready"
                 subject = waiting[0]["metadata"]["name"] if waiting else f"pvc/{claim}"

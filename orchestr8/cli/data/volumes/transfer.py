@@ -15,13 +15,14 @@ from orchestr8.cli.data.volumes.backups import note_left_out, warn_of_damage
 from orchestr8.cli.data.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class
 from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.cli.objects.operations.progress import run_with_progress
+from orchestr8.cli.objects.operations.rewind import data_request, rewind, same_instant_option
 from orchestr8.cli.options.arguments import yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.failures import from_status
-from orchestr8.errors import Unavailable
+from orchestr8.errors import Conflict, Unavailable
 from orchestr8.util.sizes import format_size
 
 _DATA_IS_LOST = "The current data will be lost."
@@ -44,11 +45,19 @@ Examples:
     "--from", "source", metavar="SOURCE", help="`latest`, the ID of a backup or trash entry, or NAMESPACE/CLAIM[:ID]."
 )
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
+@same_instant_option
 @yes_option
 @timeout_option
 @with_cluster
 def restore(
-    cluster: Cluster, claim: str, file: Path | None, source: str | None, node: str, yes: bool, wait_seconds: float
+    cluster: Cluster,
+    claim: str,
+    file: Path | None,
+    source: str | None,
+    node: str,
+    same_instant: bool,
+    yes: bool,
+    wait_seconds: float,
 ) -> None:
     """Restore a claim from a backup, trash entry or tar file.
 
@@ -60,6 +69,11 @@ def restore(
     """
     if (file is None) == (not source):
         raise click.UsageError("give either FILE or --from, for example `--from latest`")
+    if same_instant and (not source or node or "/" in source or source.startswith("trash-")):
+        raise click.UsageError(
+            "--same-instant needs --from with one of the claim's own backups, and excludes --to. For a lost node, use "
+            "`orchestr8 node restore NODE --same-instant`"
+        )
     if file is not None:
         with waiting_for_pods(cluster, claim, wait_seconds):
             _restore_file(cluster, claim, file, node, yes)
@@ -75,6 +89,9 @@ def restore(
         source_claim, _, source = source.partition(":")
     body = {"source": source or "latest", "node": node, "sourceClaim": source_claim}
     plan = run_with_progress(cluster, path, {**body, "dryRun": True}, "restored")
+    if same_instant and plan.get("gap"):
+        _restore_application(cluster, claim, plan, yes=yes, wait_seconds=wait_seconds)
+        return
     kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
     described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
     if plan.get("sizeBytes") is not None:
@@ -88,6 +105,9 @@ def restore(
     warn_of_damage(plan, plan["source"])
     if plan.get("note"):
         echo(f"note: {plan['note']}", err=True)
+    if plan.get("gap"):
+        is_own = kind == "backup" and not source_claim and plan["previousNode"] == plan["node"]
+        echo(f"{plan['gap']}{' To take both to one instant, add --same-instant.' * is_own}", err=True)
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
     node = node if plan.get("isMoving") else plan["node"]  # the present node would undo the move
@@ -98,6 +118,18 @@ def restore(
             echo(f"note: {_PREVIOUS_DATA_NOTE}", err=True)
         note_left_out(done)
         _announce_rebuild(done)
+
+
+def _restore_application(cluster: Cluster, claim: str, plan: dict[str, Any], *, yes: bool, wait_seconds: float) -> None:
+    """Take all claims of the claim's application to the time of the planned backup."""
+    if plan["previousNode"] not in ("", plan["node"]):
+        raise Conflict(
+            f"nothing was changed, because node {plan['previousNode']} is not ready. If it is lost, run "
+            f"`orchestr8 node restore {shlex.quote(plan['previousNode'])} --same-instant`"
+        )
+    request = data_request(cluster.namespace, plan["applications"], plan["until"], f"pvc/{claim.rpartition('/')[2]}")
+    with waiting_for_pods(cluster, claim, wait_seconds):
+        rewind(cluster, request, dry_run=False, yes=yes, same_instant=True)
 
 
 def _consequences(plan: dict[str, Any]) -> str:

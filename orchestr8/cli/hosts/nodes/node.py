@@ -20,6 +20,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli.access.certificates.command import revoke_name
 from orchestr8.cli.hosts.nodes import node_control
 from orchestr8.cli.hosts.nodes.drains import drain_for_removal
+from orchestr8.cli.hosts.nodes.restore import restore
 from orchestr8.cli.hosts.nodes.volume_copies import list_replicated_volumes
 from orchestr8.cli.objects.change.data_loss import announce_node_data, hostname_of
 from orchestr8.cli.options.arguments import ignored_yes_option
@@ -48,12 +49,16 @@ Examples:
   orchestr8 node add-master-role w1     # Make w1 a master as well
   orchestr8 node remove-master-role m3  # Make m3 a worker only, and delete its state and keys
   orchestr8 node remove w2              # Drain w2 and remove it from the cluster
+  orchestr8 node restore w2             # Restore everything that the lost w2 held, on the other nodes
   orchestr8 node fence w2               # Declare w2 powered off, so that its pods are replaced
   orchestr8 node unfence w2             # Put w2 back in service
 """
 )
 def node() -> None:
-    """Remove or fence a node, or change its roles."""
+    """Remove, restore or fence a node, or change its roles."""
+
+
+node.add_command(restore)
 
 
 @node.command(epilog="\b\nExample:\n  orchestr8 node add-master-role w1\n")
@@ -167,7 +172,7 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
         if set(claims) <= {each.label for each in copies}:
             hint = "wait until they are Protected (orchestr8 volume list), or abandon them with --force"
         if not document_is_ready(document):
-            hint = "bring the node back, restore them elsewhere (see orchestr8 status), or abandon them with --force"
+            hint = f"bring the node back, run `orchestr8 node restore {quote(item.name)}`, or abandon them with --force"
         raise Failure(f"node {item.name} stores the data of these volume claims: {', '.join(claims)}", hint, 4)
     if not document_is_ready(document):
         is_fenced = any(each["key"] == TAINT["key"] for each in document["spec"].get("taints") or ())

@@ -6,7 +6,7 @@ import datetime as dt
 import re
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -36,6 +36,11 @@ include_option = click.option(
     metavar="KIND/NAME",
     help="Also take back a part that others use, such as database/db. Can be repeated.",
 )
+same_instant_option = click.option(
+    "--same-instant",
+    is_flag=True,
+    help="Take an application's database and files to one instant, which may discard more writes.",
+)
 
 
 class RewindRequest(NamedTuple):
@@ -47,6 +52,7 @@ class RewindRequest(NamedTuple):
     data: bool = True
     include: tuple[str, ...] = ()
     image: str = ""
+    objects: bool = True
 
     @property
     def route(self) -> str:
@@ -84,12 +90,20 @@ def roll_out(cluster: Cluster, request: RewindRequest, *, dry_run: bool, asks: b
     return plan
 
 
-def rewind(cluster: Cluster, request: RewindRequest, *, dry_run: bool, yes: bool) -> Document:
+def rewind(
+    cluster: Cluster, request: RewindRequest, *, dry_run: bool, yes: bool, same_instant: bool = False
+) -> Document:
     """Return the objects and the data to a moment. Return the plan."""
     plan = _fetch_plan(cluster, request)
+    if same_instant and plan["gap"] and plan["scope"].startswith("database/") and not plan["templates"]:
+        (data,) = plan["data"]
+        request = data_request(request.namespace, plan["applications"], data["until"], plan["scope"])
+        plan = _fetch_plan(cluster, request)
     if not (dry_run or yes) and has_terminal() and (included := _ask_about_shared(plan)):
         request = request._replace(include=(*request.include, *included))
         plan = _fetch_plan(cluster, request)
+    if same_instant and plan["gap"]:
+        request, plan = _plan_same_instant(cluster, request, plan)
     if plan["refusal"]:
         raise Conflict(plan["refusal"])
     for line in _describe_plan(request, plan):
@@ -99,15 +113,37 @@ def rewind(cluster: Cluster, request: RewindRequest, *, dry_run: bool, yes: bool
         if not yes:
             _confirm(f"{'Set these writes aside and take' if plan['data'] else 'Take'} {plan['scope']} back?")
         _start(cluster, request, plan)
-        for line in _describe_result(request, plan):
+        for line in (*_describe_result(plan), *_describe_agreement(request, plan)):
             echo(sanitized(line))
     return plan
+
+
+def data_request(namespace: str, applications: Sequence[str], time: str, part: str) -> RewindRequest:
+    """Return the request that takes all data of the application that uses a claim or database to that part's time."""
+    if len(applications) != 1:
+        raise Conflict(
+            f"nothing was changed, because {', '.join(applications)} share the data of {part}. Take each of them back "
+            "with `orchestr8 rollback app/NAME --at TIME`, or omit --same-instant"
+        )
+    at = dt.datetime.fromisoformat(time).replace(microsecond=0) + dt.timedelta(seconds=1)  # times are rounded down
+    return RewindRequest(namespace, applications[0], at.isoformat(), objects=False)
+
+
+def _plan_same_instant(cluster: Cluster, request: RewindRequest, plan: Document) -> tuple[RewindRequest, Document]:
+    if plan["agreesAt"]:
+        request = request._replace(to=plan["agreesAt"])
+        plan = _fetch_plan(cluster, request)
+    if plan["gap"]:
+        why = " ".join(plan["remarks"]) or "No earlier time has a snapshot or backup of each claim."
+        raise Conflict(f"nothing was changed, because the data cannot return to one instant. {plan['gap']} {why}")
+    return request, plan
 
 
 def _fetch_plan(cluster: Cluster, request: RewindRequest) -> Document:
     query = {
         "to": request.to,
         "data": str(request.data).lower(),
+        "objects": str(request.objects).lower(),
         "include": ",".join(request.include),
         "image": request.image,
     }
@@ -116,7 +152,8 @@ def _fetch_plan(cluster: Cluster, request: RewindRequest) -> Document:
 
 def _start(cluster: Cluster, request: RewindRequest, plan: Document) -> None:
     body = {"to": request.to, "data": request.data, "include": request.include, "image": request.image}
-    run_with_progress(cluster, f"/orchestr8/v1/{request.route}", body | {"token": plan["token"]}, "fetched")
+    body |= {"objects": request.objects, "token": plan["token"]}
+    run_with_progress(cluster, f"/orchestr8/v1/{request.route}", body, "fetched")
 
 
 def _confirm(question: str, *, default: bool = False) -> None:
@@ -147,7 +184,8 @@ def _describe_plan(request: RewindRequest, plan: Document) -> Iterator[str]:
         since = f"{local_time(each['at'])} ({printing.age_of(each['at'])} ago)"
         yield f"Claim {each['claim']} is restored from {each['origin']}. Its writes since {since} are set aside."
         yield from _describe_files(each["files"]) if each["files"] else ()
-    yield from _describe_disagreement(request, plan)
+    yield from _describe_agreement(request, plan)
+    yield from _describe_way_to_agree(plan)
     yield from plan["remarks"]
     if plan["restarted"]:
         yield f"Requests are held for up to a minute while these restart: {', '.join(plan['restarted'])}."
@@ -164,20 +202,21 @@ def _describe_files(files: Document) -> Iterator[str]:
     yield from (f"    {change:<8}  {name if name.isprintable() else ascii(name)}" for change, name in files["examples"])
 
 
-def _describe_disagreement(request: RewindRequest, plan: Document) -> Iterator[str]:
-    times = sorted((dt.datetime.fromisoformat(each["at"]), each["claim"]) for each in plan["data"])
-    if not times or not request.data or (gap := (times[-1][0] - times[0][0]).total_seconds()) < 2:
-        return
-    yield f"The data of claim {times[0][1]} is {printing.format_age(int(gap))} older than that of claim {times[-1][1]}."
-    if plan["agreesAt"]:
-        command = (
-            f"orchestr8 rollback {shlex.quote(request.target)} -n {request.namespace} --at "
-            f"{shlex.quote(local_time(plan['agreesAt']))}"
-        )
-        yield f"For the nearest moment at which they agree: {command}"
+def _describe_agreement(request: RewindRequest, plan: Document) -> Iterator[str]:
+    if plan["gap"]:
+        yield plan["gap"]
+    elif request.data and len(claims := sorted(each["claim"] for each in plan["data"])) > 1:
+        yield f"The data of claims {', '.join(claims)} is from the same instant."
 
 
-def _describe_result(request: RewindRequest, plan: Document) -> Iterator[str]:
+def _describe_way_to_agree(plan: Document) -> Iterator[str]:
+    if plan["gap"] and plan["agreesAt"]:
+        yield f"They agree at {local_time(plan['agreesAt'])}: to go back to that instant, add --same-instant."
+    elif plan["gap"] and plan["scope"].startswith("database/"):
+        yield "To take the other data back to the same instant, add --same-instant."
+
+
+def _describe_result(plan: Document) -> Iterator[str]:
     """Give the time of each part that has its own. The operation has already named what did not go back."""
     scope, claims = plan["scope"], {each["claim"]: local_time(each["at"]) for each in plan["data"]}
     if plan["usesHistory"]:
@@ -195,4 +234,3 @@ def _describe_result(request: RewindRequest, plan: Document) -> Iterator[str]:
         revisions = (f"{e['workload']} to revision {e['revision']} ({e['version']})" for e in plan["templates"])
         verb, parts = "and its data rolled back", [*revisions, *(f"claim {e} to {time}" for e, time in claims.items())]
     yield f"{scope} {'went back only in part' if plan['isPartial'] else verb}: {', '.join(parts)}"
-    yield from _describe_disagreement(request, plan)

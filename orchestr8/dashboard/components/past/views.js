@@ -4,7 +4,7 @@ import { duration, facts, h, notice } from "../../lib/ui.js";
 import { diffView } from "../diff.js";
 import { TIME } from "../volume_actions.js";
 
-const AGREEMENT_SECONDS = 2; // as in master/past/data.py
+const AGREEMENT_SECONDS = 2; // as in master/storage/recovery/instants.py
 
 const format = (time) => TIME.format(new Date(time));
 const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.:]$/.test(text) ? "" : ".");
@@ -70,11 +70,13 @@ export const resultView = (plan, goTo) => [
 
 const pausedBranch = ({ pausesBranch }) => pausesBranch && h("p", "Pushes are not released until you sync the source.");
 
-function disagreement({ data, agreesAt }, goTo) {
-  const sorted = data.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at));
-  const [oldest, newest] = [sorted[0], sorted.at(-1)];
-  const seconds = oldest ? (Date.parse(newest.at) - Date.parse(oldest.at)) / 1000 : 0;
-  if (seconds < AGREEMENT_SECONDS) return null;
+/** The `gap` may also be to a claim that keeps its present data, and is then not among `data`. */
+function disagreement({ data, gap, agreesAt }, goTo) {
+  if (!gap) return null;
+  const sortedBy = (field) => data.toSorted((a, b) => Date.parse(a[field]) - Date.parse(b[field]));
+  const [oldest, newest] = [sortedBy("until")[0], sortedBy("at").at(-1)];
+  const seconds = (Date.parse(newest.at) - Date.parse(oldest.until)) / 1000;
+  if (seconds < AGREEMENT_SECONDS) return notice("warn", gap);
   const subject = oldest.database ? `Database ${oldest.database} is` : `The files of claim ${oldest.claim} are`;
   const onclick = () => goTo(agreesAt);
   return [

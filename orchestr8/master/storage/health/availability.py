@@ -49,7 +49,7 @@ class UnavailableData(msgspec.Struct, frozen=True):
 
 
 def data_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield a problem for each claim, because each has its own restore command.
+    """Yield a problem for each claim, because each has its own backup.
 
     A lock is part of a normal move or restore, so only `orchestr8 why` reports it.
     """
@@ -145,7 +145,8 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     elif health.last is not None or reason == RESTORE_PENDING:
         restore_to = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE})
         obstacle = None if restore_to else restore_obstacle(view, volume)
-        remedy = _restore_command(claimed, restore_to, reason, hostname, obstacle)
+        name = space.node.metadata.name if space is not None else hostname
+        remedy = _restore_command(claimed, restore_to, reason, name, obstacle)
         if health.last is None:
             remedy += "; if it has no backup and its node is lost, delete the claim and create it again, empty"
     elif reason == NODE_DOWN:
@@ -162,15 +163,17 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     return UnavailableData(problem if reason == RESTORE_PENDING else problem.as_outage(), restore_to)
 
 
-def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: str, obstacle: Problem | None) -> str:
+def _restore_command(claimed: ClaimedVolume, node: str, reason: str, holder: str, obstacle: Problem | None) -> str:
     remarks = {
-        NODE_DOWN: f"or bring node {hostname} back, which keeps the writes since the backup",
+        NODE_DOWN: f"or bring node {holder} back, which keeps the writes since the backup",
         DATA_MISSING: "first check that the node's disk is mounted",
         RESTORE_PENDING: "only needed if the automatic restore does not start",
     }
     remark = remarks[reason] if node else "no ready node can take the volume: add one, or free up space"
     if obstacle is not None:
         remark = f"its pod also needs files of that node, so then: {obstacle.remedy}"
+    if reason == NODE_DOWN and obstacle is None:
+        return f"orchestr8 node restore {quote(holder)}  # {remark}"
     return f"orchestr8 volume restore {claimed.arguments} --from latest --to {quote(node or 'NODE')}  # {remark}"
 
 
@@ -179,7 +182,7 @@ def restore_node(view: View, volume: PersistentVolume, features: frozenset[str])
     claim = volume.spec.claim_ref
     key = (claim.namespace or "", claim.name or "") if claim is not None else ("", "")
     pods = _pods_by_claim(view).get(key, ())
-    spaces = {name: each for name, each in _node_spaces(view).items() if not _node_outage(each.node)[0]}
+    spaces = reachable_spaces(view)
     second = second_copy_node(volume)  # a restore replaces that copy, which frees its space
     spaces = {
         name: NodeSpace(each.node, each.free_bytes + promised_bytes(volume))
@@ -189,6 +192,19 @@ def restore_node(view: View, volume: PersistentVolume, features: frozenset[str])
     }
     siblings = {each.claim: each.volume for pod in pods for each in _volumes_of(view, pod) if each.claim != key[1]}
     return choose_restore_node(spaces, volume, list(siblings.values()), pods, features)
+
+
+def reachable_spaces(view: View) -> dict[str, NodeSpace]:
+    """Return the nodes whose disks can be reached, and their unallocated space, by hostname."""
+    return {name: each for name, each in _node_spaces(view).items() if not _node_outage(each.node)[0]}
+
+
+def is_on_lost_node(view: View, volume: PersistentVolume) -> bool:
+    """Return whether the volume's node is out of reach, and no other node takes the volume over."""
+    hostname, replicated = storage.node_of(volume), as_replicated(volume)
+    if not hostname or not storage.is_locally_provisioned(volume) or hostname in reachable_spaces(view):
+        return False
+    return replicated is None or not replicated.survives_without(replicated.record.primary)
 
 
 def _node_outage(node: Node | None) -> tuple[str, dt.datetime | None]:

@@ -22,6 +22,7 @@ from orchestr8.applications.databases.objects import postgres_version_of
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import Conflict
 from orchestr8.limits import PERIODIC_SNAPSHOT_SECONDS
+from orchestr8.master.storage.recovery.instants import DataSpan, span_of
 from orchestr8.master.storage.recovery.points import DataHistory, RecoveryPoint, show_time
 from orchestr8.master.storage.transfer.sources import LATEST
 from orchestr8.rpc.methods.volumes import SnapshotInfo
@@ -93,6 +94,7 @@ class ClaimVersions(NamedTuple):
     target: DataHistory | None = None
     unread: str = ""
     is_unreachable: bool = False
+    protected_until: dt.datetime | None = None  # of the present volume
 
     @property
     def snapshots(self) -> list[SnapshotInfo]:
@@ -122,6 +124,19 @@ class ClaimVersions(NamedTuple):
         found = [self._data(each) for each in self.stored if each.snapshot and each.at <= at]
         found += (EarlierClaimData.of_backup(each) for each in self._backups() if each.at < at)
         return max(found, key=lambda each: each.at, default=self.first_trashed_after(at))
+
+    def span_of(self, data: EarlierClaimData, at: dt.datetime, now: dt.datetime) -> DataSpan:
+        """Return for how long the claim is known to have kept the data that was chosen for a time.
+
+        That is known only of the newest version, because retention may have removed the one that followed another.
+        """
+        until = None
+        if data.entry is None and data.at >= max(self.times(), default=data.at):
+            if data.record is not None and data.record.base is None:
+                until = self.protected_until
+            elif data.snapshot and not self.unread:  # a change would have caused another snapshot by then
+                until = now - dt.timedelta(seconds=PERIODIC_SNAPSHOT_SECONDS)
+        return span_of(self.claim, data.at, until and min(at, until))
 
     def first_trashed_after(self, at: dt.datetime) -> EarlierClaimData | None:
         whole = (each for each in self.stored if each.snapshot is None and each.at > at)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import trio
@@ -11,6 +11,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.layout import BTRFS, WAL_FEATURE, layout_of
+from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
@@ -32,11 +33,12 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage.access.streams import call_restic, receive_response
 from orchestr8.master.storage.backups.catalog import list_backups, read_on_master
+from orchestr8.master.storage.recovery.instants import ClaimPast
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
 from orchestr8.master.storage.transfer import sources
 from orchestr8.master.volume_rules.backup_target import read_target, target_repository
 from orchestr8.master.volume_rules.matching import node_holding
-from orchestr8.master.volume_rules.volume_backups import claim_of
+from orchestr8.master.volume_rules.volume_backups import claim_of, protected_until
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future
 
@@ -97,13 +99,34 @@ async def read_history(
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
         archives[claim] = await read_archive(deps, namespace, claim, backups)
 
+    await _read_each(claims, read)
+    return DataHistory([archives[each] for each in claims], now)
+
+
+async def read_pasts(deps: FeatureDeps, namespace: str, claims: Sequence[str]) -> list[ClaimPast]:
+    """Return what the target has of the claims' present volumes. A claim without a sound backup is left out."""
+    view, now, pasts = deps.store.view(), deps.clock.now(), dict[str, ClaimPast]()
+
+    async def read(claim: str) -> None:
+        if (volume := sources.present_volume(view, namespace, claim)) is None or claim_of(view, volume) is None:
+            return
+        listed = await list_backups(view, deps.sessions, namespace, claim, volume)
+        if backups := [each for each in listed if each.volume_uid in data_uids(volume) and not each.corrupt]:
+            archive = await read_archive(deps, namespace, claim, backups)
+            is_last = backups[-1] == listed[-1]
+            pasts[claim] = ClaimPast(archive, protected_until(view, volume, now) if is_last else None)
+
+    await _read_each(claims, read)
+    return [pasts[each] for each in claims if each in pasts]
+
+
+async def _read_each(claims: Sequence[str], read: Callable[[str], Awaitable[None]]) -> None:
     try:
         async with trio.open_nursery() as nursery:
             for each in claims:
                 nursery.start_soon(read, each)
     except ExceptionGroup as group:
         raise group.exceptions[0] from None
-    return DataHistory([archives[each] for each in claims], now)
 
 
 async def read_archive(deps: FeatureDeps, namespace: str, claim: str, backups: Sequence[BackupRecord]) -> ClaimArchive:

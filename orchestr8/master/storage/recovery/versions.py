@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import Collection
 
 import trio
 
+from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, RESTORE_PENDING, PersistentVolume
@@ -15,12 +17,15 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.health.availability import is_on_lost_node
 from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, StoredVersion
 from orchestr8.master.storage.recovery.history import read_history
+from orchestr8.master.storage.recovery.instants import DataSpan, span_of
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_rules.volume_backups import protected_until
 from orchestr8.rpc.methods.volumes import SNAPSHOT_LIST, SnapshotInfo, SnapshotQuery
 from orchestr8.store.view import View
 
@@ -72,6 +77,23 @@ def snapshot_volume(view: View, namespace: str, claim: str) -> listing.BoundClai
     return listing.find(view, namespace, claim)
 
 
+def present_span(view: View, namespace: str, claim: str, now: dt.datetime) -> DataSpan | None:
+    """Return the time of the data that the claim has or, if its node is lost, that a restore would give it."""
+    if (volume := present_volume(view, namespace, claim)) is None:
+        return None
+    if not is_on_lost_node(view, volume):
+        return DataSpan(claim, now, now)
+    return restorable_span(view, claim, volume, now)
+
+
+def restorable_span(view: View, claim: str, volume: PersistentVolume, now: dt.datetime) -> DataSpan | None:
+    """Return the time of the newest data in the target, as far as the cluster's state tells it."""
+    status, until = read_backup_status(volume), protected_until(view, volume, now)
+    if until is None or status.last is None:
+        return None
+    return span_of(claim, until if status.archive is not None else status.last.at, until)
+
+
 def _has_snapshots(volume: PersistentVolume) -> bool:
     annotations = volume.metadata.annotations
     return (
@@ -100,7 +122,8 @@ async def _read_claim(deps: FeatureDeps, namespace: str, claim: str, trash: Tras
             stored += (StoredVersion(node, each, item.entry) for each in listed)
         except Orchestr8Error as error:
             problems.append(f"{node}: {error.message}")
-    return ClaimVersions(claim, stored, unread="; ".join(filter(None, problems)), is_unreachable=is_unreachable)
+    until = protected_until(view, volume, deps.clock.now()) if volume is not None else None
+    return ClaimVersions(claim, stored, None, "; ".join(filter(None, problems)), is_unreachable, until)
 
 
 async def _list(deps: FeatureDeps, node: str, volume: str, entry: str) -> list[SnapshotInfo]:

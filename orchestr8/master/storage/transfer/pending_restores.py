@@ -32,8 +32,10 @@ from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.streams import has_volume_data
 from orchestr8.master.storage.backups.catalog import read_repository
 from orchestr8.master.storage.recovery.history import read_archive
+from orchestr8.master.storage.recovery.instants import ClaimPast, point_at
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
+from orchestr8.master.storage.transfer.pending_instants import chosen_instant, compare_with_application
 from orchestr8.master.storage.transfer.sizing import sized_for_backup
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.space import is_stored_on
@@ -132,7 +134,10 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
             "shows a backup of an earlier volume, restore that with "
             f"`orchestr8 volume restore {quote(name)} -n {namespace} --from BACKUP`"
         )
-    point = (await read_archive(deps, namespace, name, backups)).newest_point(backups[-1])
+    archive = await read_archive(deps, namespace, name, backups)
+    agreement = await compare_with_application(deps, namespace, name)
+    at = chosen_instant(lock_steps.current_volume(deps.store.view(), volume))
+    point = point_at(ClaimPast(archive, None), at, deps.clock.now()) if at else archive.newest_point(backups[-1])
     backup = point.backup
     to = sized_for_backup(deps.store.view(), volume, to, backup)
     current = lock_steps.current_volume(deps.store.view(), volume)
@@ -147,6 +152,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
     notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
     notes += f"; with the archived WAL up to {point.at:%F %T} UTC" if backup.replay else ""
+    notes += f". {agreement}" if agreement else ""
     return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
 
 

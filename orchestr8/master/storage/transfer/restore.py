@@ -15,13 +15,14 @@ from orchestr8.api.operation import MOVE, RestoreParameters
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.nas import volume_export
-from orchestr8.api.storage.trash_entry import TRASH_PREFIX, TrashOrigin, regains_replication
+from orchestr8.api.storage.trash_entry import SUPERSEDED, TRASH_PREFIX, TrashOrigin, regains_replication
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
@@ -44,8 +45,9 @@ from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
 from orchestr8.master.storage.recovery.choice import DataMoment, EarlierClaimData, describe_choice
 from orchestr8.master.storage.recovery.history import read_archive, read_history, related_claims, wal_node
+from orchestr8.master.storage.recovery.instants import describe_gap, group_of, span_of
 from orchestr8.master.storage.recovery.points import RecoveryPoint, show_time
-from orchestr8.master.storage.recovery.versions import read_versions
+from orchestr8.master.storage.recovery.versions import present_span, read_versions
 from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.csi_restore import refill_csi_volume
 from orchestr8.master.storage.transfer.manager import (
@@ -62,6 +64,7 @@ from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_rules.volume_backups import protected_until
 from orchestr8.store.view import View
 
 _BIND_SECONDS, _POLL_SECONDS = 15.0, 0.1
@@ -153,17 +156,21 @@ class ClaimRestore:
         if params.source.startswith(TRASH_PREFIX):
             return await self._resolve_trash_entry(params, is_preview=is_preview)
         volume = self._volume()
+        if params.lost_host not in ("", storage.node_of(volume)):
+            raise Conflict(f"the volume is no longer on {params.lost_host}, so it keeps its present data")
         if params.at is None:
             self._repository(params)  # raises if there is no target, which is the more basic problem
         to = self._destination(volume, params.node if self._is_admin else "", needs_restic=True)
         if params.node not in ("", to.node.metadata.name) and to.layout.export is None:
             self._require_admin("choose the node of a restore")
+        if params.lost_host:
+            to = msgspec.structs.replace(to, old_copy=SUPERSEDED)
         progress.step("reading the list of backups")
         # The destination of a preview receives nothing, so it must not receive the password.
         data, note = await self.choose(params, None if is_preview else to)
         if data.record is None:
             plan = msgspec.structs.replace(self._plan(volume, to), source=data.snapshot, at=data.at, note=note)
-            return _Source(plan, copy=data), to
+            return _Source(self._with_gap(plan, data.at), copy=data), to
         to = sized_for_backup(self._deps.store.view(), volume, to, data.record)
         return self._with_backup(self._plan(volume, to), data, note, params), to
 
@@ -189,7 +196,7 @@ class ClaimRestore:
         note = sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
         # After the loss of a host or a claim the user wants every write. Otherwise the WAL would repeat the mistake.
         is_host_lost = volume is not None and bool(storage.node_of(volume)) and not wal_node(view, volume)
-        if sources.is_last_of_lost_volume(backups, backup, volume, is_host_lost=is_host_lost):
+        if sources.is_last_of_lost_volume(backups, backup, volume, is_host_lost=is_host_lost or bool(params.lost_host)):
             point = (await read_archive(deps, namespace, name, backups)).newest_point(backup)
             data = EarlierClaimData.of_backup(point)
             return data, describe_choice(data) if point.backup.replay else note
@@ -341,7 +348,22 @@ class ClaimRestore:
             is_of_earlier_volume=volume is None or backup.volume_uid not in data_uids(volume),
             is_of_earlier_namespace=sources.is_of_earlier_namespace(view, namespace, backup, volume),
         )
-        return _Source(plan, backup)
+        is_last = volume is not None and not params.source_claim and _is_last(volume, backup) and params.at is None
+        until = protected_until(view, volume, self._deps.clock.now()) if volume is not None and is_last else None
+        has_wal_left = backup.base is not None and backup.replay is None
+        return _Source(self._with_gap(plan, data.at, None if has_wal_left else until), backup)
+
+    def _with_gap(self, plan: RestorePlan, at: dt.datetime, until: dt.datetime | None = None) -> RestorePlan:
+        """Compare the restored data, which was current until ``until``, with the rest of its application's."""
+        view, span = self._deps.store.view(), span_of(self._claim, at, until)
+        group = group_of(view, self._namespace, self._claim)
+        others = (each for each in group.claims if each != self._claim)
+        spans = [
+            span,
+            *filter(None, (present_span(view, self._namespace, each, self._deps.clock.now()) for each in others)),
+        ]
+        users = [*map(str, group.users)] if spans[1:] else []
+        return msgspec.structs.replace(plan, until=span.until, gap=describe_gap(spans), applications=users)
 
     async def _resolve_trash_entry(self, params: RestoreParameters, *, is_preview: bool) -> tuple[_Source, Destination]:
         view, volume = self._deps.store.view(), self._volume()
@@ -383,7 +405,7 @@ class ClaimRestore:
             at=item.entry.trashed_at,
             is_of_earlier_namespace=is_known and not self._owns(view, origin),
         )
-        return _Source(plan), to
+        return _Source(self._with_gap(plan, item.entry.trashed_at)), to
 
     def _owns(self, view: View, origin: TrashOrigin) -> bool:
         return origin.namespace == self._namespace and is_in_owning_namespace(view, origin)
@@ -416,3 +438,8 @@ class ClaimRestore:
             is_replicated=to.replicates or placement.will_be_replicated(volume, None),
             is_moving=(MOVE, self._claim) in requests,
         )
+
+
+def _is_last(volume: PersistentVolume, backup: BackupRecord) -> bool:
+    last = read_backup_status(volume).last
+    return last is not None and last.at <= backup.at and backup.volume_uid in data_uids(volume)

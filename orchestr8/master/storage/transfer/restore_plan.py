@@ -18,6 +18,9 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     keeps_data: bool = True  # the command line and the dashboard of 0.3.0 read it
     source: str = ""
     at: dt.datetime | None = None
+    until: dt.datetime | None = None  # the claim had the data of ``at`` until then
+    gap: str = ""  # says how far that is from the other data of its ``applications``
+    applications: list[str] = []
     size_bytes: int | None = None
     note: str = ""  # names the backups that `latest` has passed over
     is_of_earlier_volume: bool = False
