@@ -277,6 +277,7 @@ EVENTS_KEPT = 5_000
 REVISIONS_KEEP_SECONDS = 7 * 86_400  # also applies to notes
 REWIND_SECONDS = REVISIONS_KEEP_SECONDS  # snapshots, backups and built images stay as long as the objects
 PERIODIC_SNAPSHOT_SECONDS = 300
+BACKUP_PAUSE_SECONDS = 30  # for the last pass over a volume without snapshots
 RESTORE_POINT_PAUSE_SECONDS = 3  # after this, a node resumes the containers by itself
 REVISIONS_KEPT = 30_000
 REVISIONS_BYTES = 64 * MIB  # an update counts both the old and the new object

@@ -235,6 +235,7 @@ class ApplicationStatus(_Fields, frozen=True):
 
     ``version`` is the commit or image that runs. ``last_backup`` is the oldest of the claims' newest backups.
     ``data`` says whether there is any data and how much of it is backed up, and ``unprotected`` describes the rest.
+    ``at_risk`` bounds the writes that the loss of its nodes would cost.
     ``writer`` is the sealed author of an edit or deletion that the leader has not handled yet. ``held_for`` keeps an
     edit in the spec although the objects differ. ``kept_options`` is the encrypted request of a first release.
     ``active_options`` apply instead of the spec's, which belong to an edit or a deploy that has not succeeded.
@@ -259,6 +260,7 @@ class ApplicationStatus(_Fields, frozen=True):
     last_good_release: ReleaseSummary | None = None
     last_backup: dt.datetime | None = None
     data: str = ""
+    at_risk: str = ""
     unprotected: tuple[str, ...] = ()
     workloads: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()

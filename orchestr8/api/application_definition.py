@@ -59,6 +59,8 @@ _DESCRIPTIONS = {
     "status.lastBackup": "The oldest of the claims' newest backups. It is missing if data lacks a backup, unless "
     "that data is excluded or temporary.",
     "status.data": "One of: no data, backed up, partly backed up, not backed up.",
+    "status.atRisk": "What the loss of its nodes would cost now: the writes of a period such as <5m, whole volumes, "
+    "everything, or unknown.",
     "status.unprotected": "The data that no backup holds, with the reasons.",
 }
 _COLUMNS = {
@@ -66,7 +68,7 @@ _COLUMNS = {
     "Version": "version",
     "Health": "health",
     "Data": "data",
-    "Last Backup": "lastBackup",
+    "At Risk": "atRisk",
     "Update": "update",
 }
 
@@ -80,10 +82,7 @@ def application_definition() -> CustomResourceDefinition:
         "properties": {name: _schema(name, inspect.type_info(cls)) for name, cls in parts.items()},
     }
     columns = [
-        *(
-            {"name": name, "type": "date" if path == "lastBackup" else "string", "jsonPath": f".status.{path}"}
-            for name, path in _COLUMNS.items()
-        ),
+        *({"name": name, "type": "string", "jsonPath": f".status.{path}"} for name, path in _COLUMNS.items()),
         {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
         {"name": "Message", "type": "string", "jsonPath": ".status.message", "priority": 1},
     ]

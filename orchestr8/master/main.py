@@ -66,6 +66,7 @@ from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.programs import check_program
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.lock import exclusive_state
+from orchestr8.master.state.predecessor import Predecessor
 from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, SOURCE_PREFIX
 from orchestr8.master.status import report, store_health
@@ -259,7 +260,8 @@ async def serve_master(
         rpc_service.include(history.service())
         rpc_service.include(audit.service())
         routes |= route_table(sessions, history, audit, settings.network.cluster_cidr)
-        deps = replace(deps, routes=routes, history=history)
+        predecessor = Predecessor(store, context.clock)
+        deps = replace(deps, routes=routes, history=history, predecessor_seen_fn=predecessor.seen_at)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
                 hosts = ClusterHosts(store, nodes.workers, context.inbox)
@@ -290,6 +292,7 @@ async def serve_master(
             nursery.start_soon(keeper.run)
             nursery.start_soon(deps.connections.run)
             nursery.start_soon(oidc.run)
+            nursery.start_soon(predecessor.run)
             if context.read_commit is not None or context.deliver is not None:
                 nursery.start_soon(
                     run_with_restarts, "the update of owners", follow_owner_groups, deps, oidc.logins, OWNER_RECORDS

@@ -28,6 +28,7 @@ MODULES = (
     "orchestr8.master.past.site_route",
     "orchestr8.master.sources.rendering",
     "orchestr8.master.storage.access.orphaned_locks",
+    "orchestr8.master.storage.backups.continuous.jobs",
     "orchestr8.master.storage.backups.jobs",
     "orchestr8.master.storage.recovery.archiver",
     "orchestr8.master.storage.route",

@@ -50,6 +50,10 @@ class NoDisks:
     async def trim_automatic(self, volume: str) -> list[Any]:
         return await self.list_snapshots(volume)
 
+    async def read_version(self, volume: str) -> str:
+        await trio.lowlevel.checkpoint()
+        return ""
+
     async def free_seeds(self) -> bool:
         return False
 

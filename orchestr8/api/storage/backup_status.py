@@ -34,6 +34,7 @@ class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     changed: FileNotes = FileNotes()
     has_changed_database: bool = False
     had_command: bool = False
+    is_continuous: bool = False
 
     @property
     def may_be_inconsistent(self) -> bool:

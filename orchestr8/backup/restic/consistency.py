@@ -20,12 +20,13 @@ import trio
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.util import syscalls
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.processor_time import run_metered
 
 T = TypeVar("T")
 Guard = Callable[[], AbstractAsyncContextManager[None]]  # surrounds the program that reads the files
 
-_RUNNING_PASSES_MAX = 3
-_PAUSE_BELOW_SECONDS = 15.0  # after a longer pass, the next would probably outlast the pause
+RUNNING_PASSES_MAX = 3
+PAUSE_BELOW_SECONDS = 15.0  # after a longer pass, the next would probably outlast the pause
 _UTIME_NOW, _UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 
 
@@ -40,11 +41,11 @@ class _TreeState(NamedTuple):
 
 async def at_one_instant(root: str, save: Callable[[Guard], Awaitable[T]], pause: Guard) -> T | None:
     """Return the result of the first pass that counts, or None if the files change faster than they can be read."""
-    passes = _Passes(root)
-    for _ in range(_RUNNING_PASSES_MAX):
+    passes = DirectoryPasses(root)
+    for _ in range(RUNNING_PASSES_MAX):
         with contextlib.suppress(_FilesChanged):
             return await save(lambda: passes.guard(None))
-        if passes.last_seconds < _PAUSE_BELOW_SECONDS:
+        if passes.last_seconds < PAUSE_BELOW_SECONDS:
             with contextlib.suppress(_FilesChanged):
                 return await save(lambda: passes.guard(pause))
             break
@@ -53,10 +54,12 @@ async def at_one_instant(root: str, save: Callable[[Guard], Awaitable[T]], pause
 
 async def fingerprint(root: str | Path, ignored: Collection[str] = ()) -> int:
     """Return a number that changes with any file outside the top-level directories ``ignored``."""
-    return (await trio.to_thread.run_sync(_read_state, str(root), ignored, abandon_on_cancel=True)).digest
+    return (await run_metered(_read_state, str(root), ignored)).digest
 
 
-class _Passes:
+class DirectoryPasses:
+    """Successive attempts to read a directory."""
+
     def __init__(self, root: str) -> None:
         self._root = root
         self._last: _TreeState | None = None
@@ -66,16 +69,21 @@ class _Passes:
     async def guard(self, pause: Guard | None) -> AsyncIterator[None]:
         async with pause() if pause else contextlib.nullcontext():
             started = trio.current_time()
-            before = self._last = await trio.to_thread.run_sync(self._prepare, pause is None, abandon_on_cancel=True)
+            before = await self.begin(is_running=pause is None, repeats=True)
             yield
-            after = await trio.to_thread.run_sync(_read_state, self._root, abandon_on_cancel=True)
+            after = await fingerprint(self._root)
             self.last_seconds = trio.current_time() - started
         if after != before:
             raise _FilesChanged("the files changed during the backup")
 
-    def _prepare(self, is_running: bool) -> _TreeState:
+    async def begin(self, *, is_running: bool, repeats: bool) -> int:
+        """Prepare for a pass, which ``repeats`` one during which files changed, and return the ``fingerprint``."""
+        self._last = await run_metered(self._prepare, is_running, repeats)
+        return self._last.digest
+
+    def _prepare(self, is_running: bool, repeats: bool) -> _TreeState:
         """A write through mmap updates a file's timestamps only if it is the first since a writeback."""
-        if self._last is not None:
+        if self._last is not None and repeats:
             _mark_for_reading(self._root, self._last.newest_ns)
         state = _read_state(self._root)
         if is_running:  # it can take long, and in a pause the marked files are the only ones with such writes

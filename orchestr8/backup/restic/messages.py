@@ -1,7 +1,8 @@
 """The backup streams that workers serve to masters.
 
 A node reports progress at least every ten seconds. A failure is the stream's error, and closing the stream stops the
-work. ``backup.list`` returns only complete backups, oldest first.
+work. ``backup.list`` returns only complete backups, oldest first. ``backup.check`` also checks that the repository
+has their data.
 """
 
 from __future__ import annotations
@@ -67,6 +68,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     hole_bytes: int = 0  # the part of the size that a restore of sparse files does not allocate
     is_live_copy: bool = False
     is_manual: bool = False
+    is_continuous: bool = False
     is_database: bool = False  # ``changed`` names every file that was written
     changed: FileNotes = FileNotes()
     corrupt: FileNotes = FileNotes()
@@ -270,6 +272,7 @@ BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[CreatedBackup]]("b
 BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
 # The keys of the result are the IDs of the deleted backups.
 BACKUP_PRUNE = RpcStream[PruneRequest, None, ResticResponse[dict[str, None]]]("backup.prune", MASTERS)
+BACKUP_CHECK = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.check", MASTERS)
 BACKUP_VERIFY = RpcStream[VerifyRequest, None, ResticResponse[TrialReport]]("backup.verify", MASTERS)
 BACKUP_RESTORE = RpcStream[RestoreRequest, RestoreConsent, RestoreUpdate]("backup.restore", MASTERS)
 BACKUP_REFILL = RpcStream[RefillRequest, RestoreConsent, RestoreUpdate]("backup.refill", MASTERS)

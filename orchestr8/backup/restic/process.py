@@ -18,6 +18,7 @@ from orchestr8.backup.restic.program import Invocation
 from orchestr8.util.async_programs import RunningProgram, open_program
 from orchestr8.util.confinement import ConfinedView
 from orchestr8.util.descriptors import closing_fd
+from orchestr8.util.processor_time import charge_process
 from orchestr8.util.programs import ProgramTimeout
 
 RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes
@@ -88,6 +89,7 @@ async def run_restic(
                 feeding.start_soon(_feed, restic, read_input)
                 while chunk := await restic.receive():
                     output.add(chunk)
+                charge_process(restic.process.pid)
                 exit_code = (await restic.finish()).returncode
                 feeding.cancel_scope.cancel()
     output.flush()

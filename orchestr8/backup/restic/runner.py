@@ -33,7 +33,7 @@ from orchestr8.backup.restic.output import (
 )
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
-from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, backup_arguments, save_backup, save_note
+from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, PendingBackup, backup_arguments, save_note
 from orchestr8.backup.restic.snapshots import Snapshot, complete_backups, expired_snapshots
 from orchestr8.util.async_programs import open_confined_view
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
@@ -93,6 +93,7 @@ class Restic:
     def __init__(self, invocation: Invocation) -> None:
         self._invocation = invocation
         self._run = functools.partial(run_restic, invocation)
+        self._earlier: list[Snapshot] | None = None
         self.private_directory = Path(invocation.environment["TMPDIR"])
 
     async def ensure_repository(self) -> None:
@@ -132,14 +133,37 @@ class Restic:
                 async def attempt(guard: Guard | None) -> BackupRecord:
                     earlier = complete_backups(await self.list_snapshots())
                     labels = [tags.LIVE_COPY, *flags] if is_live_copy and guard is None else flags
-                    arguments = earlier, directory, files, volume_uid, labels, on_progress, guard
-                    return await save_backup(self._invocation, *arguments, is_database=is_database, taken_at=taken_at)
+                    pending = PendingBackup(self._invocation, earlier, volume_uid, labels, taken_at)
+                    return await pending.save(directory, files, on_progress, guard)
 
                 async def save(guard: Guard | None) -> BackupRecord:
                     return await self._creating_repository(functools.partial(attempt, guard))
 
                 consistent = await at_one_instant(str(directory), save, pause) if pause else None
                 return consistent or await save(guard)
+
+    async def save_part(
+        self, directory: Path, *, volume_uid: str, taken_at: dt.datetime, may_change: bool
+    ) -> PendingBackup:
+        """Save the files of a continuous backup, which counts only after ``confirm``.
+
+        If the files ``may_change``, the caller must first make sure that they did not.
+        """
+
+        async def attempt() -> PendingBackup:
+            if self._earlier is None:  # a later pass may run during a pause
+                self._earlier = complete_backups(await self.list_snapshots())
+            pending = PendingBackup(self._invocation, self._earlier, volume_uid, [tags.CONTINUOUS], taken_at)
+            await pending.save_files(directory, files, _ignore_progress, contextlib.nullcontext if may_change else None)
+            return pending
+
+        with _os_failures():
+            async with open_confined_view(directory) as files:
+                return await self._past_stale_locks(attempt)
+
+    async def confirm(self, pending: PendingBackup) -> None:
+        with _os_failures():
+            await pending.save_receipt()
 
     async def save_snapshot(self, directory: Path, time: dt.datetime, label: str) -> str:
         """Save our own files in one run of restic, without a receipt, and return the snapshot's ID."""

@@ -25,6 +25,7 @@ from orchestr8.backup.restic.snapshots import Snapshot, Summary
 from orchestr8.backup.restic.survey import VolumeSurvey
 from orchestr8.util.clock import order_after
 from orchestr8.util.confinement import ConfinedView
+from orchestr8.util.processor_time import run_metered
 from orchestr8.util.trees import is_empty_directory
 
 OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
@@ -32,62 +33,111 @@ OnProgress = Callable[[int, int], None]  # receives the bytes that are done and 
 STALLED_SECONDS = 1_800.0  # long enough to upload the pending packs over a slow link
 
 
-async def save_backup(
-    invocation: Invocation,
-    earlier: Sequence[Snapshot],
-    directory: Path,
-    source: ConfinedView | Path,
-    volume_uid: str,
-    flags: Sequence[str],
-    on_progress: OnProgress,
-    guard: Guard | None = None,
-    *,
-    is_database: bool = False,
-    taken_at: dt.datetime | None = None,
-) -> BackupRecord:
-    """Make one attempt. ``source`` is where restic reads ``directory``, and ``earlier`` are the complete backups."""
-    now = taken_at or dt.datetime.now(dt.UTC)
-    root = await trio.Path(directory).stat()
-    shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
-    labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
-    if order := order_after(now, (each.order for each in earlier)):
-        labels.append(f"{tags.ORDER}={order.isoformat()}")
-    is_live_copy, changed = tags.LIVE_COPY in flags, FileNotes()
-    path = source.path if isinstance(source, ConfinedView) else str(source)
-    survey = await trio.to_thread.run_sync(
-        VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
-    )
-    labels += _survey_labels(survey)
-    if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
-        source = Path(invocation.environment["TMPDIR"], tags.EMPTY)
-        labels = [*labels, tags.EMPTY]
-        source.mkdir(exist_ok=True)
-        (source / ".orchestr8-empty-volume").touch()
-    snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
-    failures: list[ResticFailed | OSError] = []
-    # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
-    stalled = trio.move_on_after(STALLED_SECONDS)
-    progress = (0, 0)
+class PendingBackup:
+    """One attempt at a backup, which counts once both its files and its receipt are saved.
 
-    def on_line(line: bytes) -> None:
-        nonlocal snapshot_id, size_bytes, progress
-        message = parse_message(line)
-        if message.message_type == "summary":
-            snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
-        elif message.message_type == "status":
-            on_progress(message.bytes_done, message.total_bytes)
-            if progress != (message.files_done, message.bytes_done):
-                progress = (message.files_done, message.bytes_done)
-                stalled.deadline = trio.current_time() + STALLED_SECONDS
+    ``earlier`` are the repository's complete backups. ``record`` is set when the files are saved.
+    """
 
-    async def save_files() -> None:
-        nonlocal changed
+    def __init__(
+        self,
+        invocation: Invocation,
+        earlier: Sequence[Snapshot],
+        volume_uid: str,
+        flags: Sequence[str],
+        taken_at: dt.datetime | None,
+    ) -> None:
+        self.record: BackupRecord | None = None
+        self._invocation = invocation
+        self._time = taken_at or dt.datetime.now(dt.UTC)
+        self._shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
+        self._labels = [*self._shared, *flags]
+        if order := order_after(self._time, (each.order for each in earlier)):
+            self._labels.append(f"{tags.ORDER}={order.isoformat()}")
+        self._snapshot_id = ""
+        self._is_complete = trio.Event()
+
+    async def save(
+        self, directory: Path, source: ConfinedView | Path, on_progress: OnProgress, guard: Guard | None
+    ) -> BackupRecord:
+        """Save the files and the receipt. Both programs start at once, so that their key derivations overlap."""
+        failures: list[ResticFailed | OSError] = []
+
+        async def run_step(step: Callable[[], Awaitable[None]]) -> None:
+            try:
+                await step()
+            except (ResticFailed, OSError) as error:
+                failures.append(error)
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run_step, functools.partial(self.save_files, directory, source, on_progress, guard))
+            nursery.start_soon(run_step, self.save_receipt)
+        if failures:
+            raise failures[0]
+        assert self.record is not None
+        return self.record
+
+    async def save_files(
+        self, directory: Path, source: ConfinedView | Path, on_progress: OnProgress, guard: Guard | None
+    ) -> None:
+        """``source`` is where restic reads ``directory``. With a ``guard``, files may vanish meanwhile."""
+        root, is_live_copy = await trio.Path(directory).stat(), tags.LIVE_COPY in self._labels
+        path = source.path if isinstance(source, ConfinedView) else str(source)
+        survey = await run_metered(VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled)
+        labels = [*self._labels, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
+        labels += _survey_labels(survey)
+        if await trio.to_thread.run_sync(is_empty_directory, directory):  # restic refuses to save an empty snapshot
+            source = Path(self._invocation.environment["TMPDIR"], tags.EMPTY)
+            labels.append(tags.EMPTY)
+            source.mkdir(exist_ok=True)
+            (source / ".orchestr8-empty-volume").touch()
+        async with guard() if guard else contextlib.nullcontext():
+            saved = await self._read(source, labels, on_progress, may_change=is_live_copy or guard is not None)
+        # restic skips deleted files silently, even if the whole volume was deleted.
+        if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
+            raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
+        changed = FileNotes()
+        find_changes = functools.partial(survey.changed_files, is_database=tags.DATABASE in labels)
+        if is_live_copy and (changed := await run_metered(find_changes)):
+            await save_note(self._invocation, saved, tags.files_tags(tags.CHANGED, changed))
+        self.record = msgspec.structs.replace(saved.to_record(), changed=changed, left_out=survey.left_out)
+        self._snapshot_id = saved.id
+        self._is_complete.set()
+
+    async def save_receipt(self) -> None:
+        """Wait until the files are saved. The receipt's earlier time keeps it from being restic's `latest`."""
+
+        async def confirmation() -> bytes:
+            await self._is_complete.wait()
+            return f"{self._snapshot_id}\n".encode()
+
+        arguments = backup_arguments(tags.RECEIPT_HOST, self._time - dt.timedelta(milliseconds=1), self._shared)
+        await run_restic(
+            self._invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation
+        )
+
+    async def _read(
+        self, source: ConfinedView | Path, labels: Sequence[str], on_progress: OnProgress, *, may_change: bool
+    ) -> Snapshot:
+        snapshot_id, size_bytes, progress = "", 0, (0, 0)
+
+        def on_line(line: bytes) -> None:
+            nonlocal snapshot_id, size_bytes, progress
+            message = parse_message(line)
+            if message.message_type == "summary":
+                snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
+            elif message.message_type == "status":
+                on_progress(message.bytes_done, message.total_bytes)
+                if progress != (message.files_done, message.bytes_done):
+                    progress = (message.files_done, message.bytes_done)
+                    stalled.deadline = trio.current_time() + STALLED_SECONDS
+
         # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
-        arguments = [*backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
-        may_change = is_live_copy or guard is not None
-        with stalled:
-            async with guard() if guard else contextlib.nullcontext():
-                await run_restic(invocation, arguments, on_line=on_line, directory=source, is_live_copy=may_change)
+        arguments = [*backup_arguments(tags.FILES_HOST, self._time, labels), "--group-by", "host", "."]
+        # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
+        with trio.move_on_after(STALLED_SECONDS) as stalled:
+            await run_restic(self._invocation, arguments, on_line=on_line, directory=source, is_live_copy=may_change)
         if stalled.cancelled_caught:
             raise ResticFailed(
                 f"restic backup made no progress for {STALLED_SECONDS / 60:g} minutes: check that the volume's "
@@ -95,40 +145,7 @@ async def save_backup(
             )
         if not snapshot_id:
             raise ResticFailed("restic backup saved no snapshot: try again")
-        # restic skips deleted files silently, even if the whole volume was deleted.
-        if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
-            raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
-        find_changes = functools.partial(survey.changed_files, is_database=is_database)
-        if is_live_copy and (changed := await trio.to_thread.run_sync(find_changes, abandon_on_cancel=True)):
-            saved = Snapshot(id=snapshot_id, time=now, tags=tuple(shared))
-            await save_note(invocation, saved, tags.files_tags(tags.CHANGED, changed))
-        is_complete.set()
-
-    async def confirmation() -> bytes:
-        await is_complete.wait()
-        return f"{snapshot_id}\n".encode()
-
-    async def save_receipt() -> None:
-        # It starts at once, so that both key derivations overlap. Its earlier time keeps it from being `latest`.
-        arguments = backup_arguments(tags.RECEIPT_HOST, now - dt.timedelta(milliseconds=1), shared)
-        await run_restic(
-            invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation
-        )
-
-    async def run_step(step: Callable[[], Awaitable[None]]) -> None:
-        try:
-            await step()
-        except (ResticFailed, OSError) as error:
-            failures.append(error)
-            nursery.cancel_scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_step, save_files)
-        nursery.start_soon(run_step, save_receipt)
-    if failures:
-        raise failures[0]
-    record = Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
-    return msgspec.structs.replace(record, changed=changed, left_out=survey.left_out)
+        return Snapshot(id=snapshot_id, time=self._time, tags=tuple(labels), summary=Summary(size_bytes))
 
 
 async def save_note(invocation: Invocation, backup: Snapshot, labels: Sequence[str]) -> None:

@@ -23,6 +23,7 @@ from orchestr8.util.digits import is_whole_number
 FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
 RUN, VOLUME, ROOT = "run", "volume", "root"  # tags with a value; ROOT is UID:GID:MODE of the top directory
 LIVE_COPY, MANUAL, EMPTY = "live-copy", "manual", "empty"
+CONTINUOUS = "continuous"  # it was made after a change, and not on a schedule or a request
 DATABASE = "database"  # every write during the copy counted as a change
 HOLES = "holes"  # its value is the number of bytes that sparse files do not need
 ORDER = "order"  # its value replaces the time for sorting, if an earlier backup has a later date
@@ -32,6 +33,7 @@ CHANGED, CORRUPT, LEFT_OUT = "changed", "corrupt", "left-out"  # tags whose valu
 BASE = "base"  # its value is RUN:POSITION of a WalBase
 SHORT_ID_CHARS = 8
 _EXAMPLES_STORED = 5  # every listing reads all tags
+_KEEP_CONTINUOUS_FOR = dt.timedelta(hours=1)
 _PERIODS = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m", "yearly": "%Y"}
 
 
@@ -76,6 +78,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             hole_bytes=int(self.tag(HOLES)) if is_whole_number(self.tag(HOLES)) else 0,
             is_live_copy=LIVE_COPY in self.tags,
             is_manual=MANUAL in self.tags,
+            is_continuous=CONTINUOUS in self.tags,
             is_database=DATABASE in self.tags,
             changed=self.files(CHANGED),
             corrupt=self.files(CORRUPT),
@@ -112,6 +115,8 @@ def expired_snapshots(
 
     Newer backups may hold corrupt databases, so two more stay: the newest whose databases passed a trial restore, and
     the newest that there is no reason to doubt. Backups after the one with the ID ``newest`` are kept in addition.
+
+    Continuous backups all stay for an hour, and then only if they are the last of a period.
     """
     own = [each for each in snapshots if each.tag(RUN) and each.tag(VOLUME) == volume_uid]
     newest_first = complete_backups(own)[::-1]
@@ -119,11 +124,13 @@ def expired_snapshots(
         return []
     later_count = next((index for index, each in enumerate(newest_first) if each.id.startswith(newest)), 0)
     keep = msgspec.structs.replace(keep, hourly=keep.hourly + later_count)
-    kept = newest_first[: max(keep.last, 1) + later_count]
+    now = newest_first[0].time
+    kept = newest_first[: 1 + later_count]
+    kept += [each for each in newest_first[: keep.last + later_count] if CONTINUOUS not in each.tags]
+    kept += [each for each in newest_first if CONTINUOUS in each.tags and abs(now - each.time) < _KEEP_CONTINUOUS_FOR]
     kept += [each for each in newest_first if SOUND in each.tags][:1]
     kept += [each for each in newest_first if not _is_doubtful(each)][:1]
     # After a step back, either the old or the new time may be the wrong one, so each side gets the whole policy.
-    now = newest_first[0].time
     kept += _kept_for_periods([each for each in newest_first if each.time <= now], keep)
     kept += _kept_for_periods([each for each in newest_first if each.time > now], keep)
     runs = {each.tag(RUN) for each in kept}

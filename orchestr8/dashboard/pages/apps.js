@@ -1,6 +1,6 @@
 // The start page: the worst problems and the applications. With a namespace and a name, it shows one application.
 
-import { APPLICATION, healthOf, lastBackupOf, urlLink } from "../components/application/summary.js";
+import { APPLICATION, atRiskOf, healthOf, urlLink } from "../components/application/summary.js";
 import { diskBytes, diskUse, followVolumes } from "../components/disk_use.js";
 import { imageTag, muted, nameColumns, scopeOption, stateColumn } from "../components/object_parts.js";
 import { groupByCause, OUT_OF_CONTACT, problemList, problemsIn } from "../components/problem_list.js";
@@ -53,7 +53,7 @@ async function applicationList(page) {
       { title: "Version", cell: (each) => (each.status?.version ? imageTag(each.status.version) : muted("none")) },
       { ...stateColumn(healthOf), title: "Health" },
       { title: "Disk", cell: (each) => diskUse(each.volumes), sort: (each) => diskBytes(each.volumes ?? []) },
-      { title: "Last backup", cell: lastBackupOf, sort: (each) => each.status?.lastBackup ?? "" },
+      { title: "At risk", cell: (each) => atRiskOf(each) || muted("no data") },
     ],
   });
   const box = h("div", { class: "stack" });

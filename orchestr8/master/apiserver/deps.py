@@ -144,6 +144,7 @@ class FeatureDeps:
     - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
     - ``audit`` is None if audit logging is disabled.
     - ``ask_master_host`` inspects or reboots the host of a master.
+    - ``predecessor_seen_fn`` returns when this master last heard from another leader, if it has.
     """
 
     store: ApiStore
@@ -155,6 +156,7 @@ class FeatureDeps:
     audit: AuditRecorder | None = None
     ask_master_host: AskMasterHost = field(default=_no_master_host)
     wait_for_rules: RulesWaiter = field(default=_no_confirmations)
+    predecessor_seen_fn: Callable[[], dt.datetime | None] = field(default=lambda: None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

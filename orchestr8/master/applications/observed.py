@@ -47,6 +47,7 @@ from orchestr8.applications.spec import container_spec, deployed_source, with_br
 from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
+from orchestr8.master.applications.data_at_risk import DataAtRisk, data_at_risk
 from orchestr8.master.applications.health import HealthJudge, HealthVerdict, served_hosts, site_verdicts, title_of
 from orchestr8.master.sources import record
 from orchestr8.master.sources.release_history import KEPT_CAUSE, with_outcomes
@@ -169,6 +170,7 @@ class ObservedApplication(ApplicationMembers):
             update=",".join(each.rpartition("/")[2] for each in waiting),
             last_backup=self._last_backup(),
             data=self._data_state(),
+            at_risk=self.at_risk(now).text,
             unprotected=tuple(each.describe() for each in self._unprotected),
             workloads=tuple(map(title_of, (*self.workloads, *self.followers))),
             claims=tuple(each.metadata.name for each in self.claims),
@@ -254,12 +256,18 @@ class ObservedApplication(ApplicationMembers):
         return unprotected_among(self.view, (*self.workloads, *self.followers, *self.databases))
 
     @cached_property
-    def _backup_times(self) -> list[dt.datetime]:
-        """Return when each protected claim was last backed up."""
+    def _protected(self) -> list[PersistentVolume]:
         left_out = {each.claim for each in self._unprotected}
         names = (each.spec.volume_name or "" for each in self.claims if each.metadata.name not in left_out)
-        volumes = (self.view.get(PersistentVolume, "", each) for each in names)
-        return [last.at for each in volumes if each and (last := read_backup_status(each).last)]
+        return list(filter(None, (self.view.get(PersistentVolume, "", each) for each in names)))
+
+    @cached_property
+    def _backup_times(self) -> list[dt.datetime]:
+        """Return when each protected claim was last backed up."""
+        return [last.at for each in self._protected if (last := read_backup_status(each).last)]
+
+    def at_risk(self, now: dt.datetime) -> DataAtRisk:
+        return data_at_risk(self.view, self._protected, self._unprotected, now)
 
     def _last_backup(self) -> dt.datetime | None:
         is_covered = all(each.reason in (EXCLUDED, TEMPORARY) for each in self._unprotected)

@@ -46,7 +46,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     changed = with_metadata(result.obj, generation=app.generation)  # the transaction increments it
     # Pods and their events are not watched, because a change of health starts with the status of a workload.
     is_settled = result.status.health in (HEALTHY, STOPPED, RELEASING) or not seen.workloads
-    wake_at = None if is_settled else now.wall + _REVIEW_AFTER
+    wake_at = seen.at_risk(now.wall).expires_at if is_settled else now.wall + _REVIEW_AFTER
     return Plan(() if changed == app.obj else (UpdateStatus(changed),), wake_at=wake_at)
 
 

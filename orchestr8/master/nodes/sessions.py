@@ -18,6 +18,7 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.backup.restic import group_messages as group_rpc
 from orchestr8.backup.restic import image_messages as image_rpc
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.doctor.exchange import HOST_CHECK
@@ -34,7 +35,7 @@ from orchestr8.util.wakeup import next_tick
 
 _WORKER_STREAMS = {HOST_CHECK.name, UPGRADE_HOST.name} | {
     each.name
-    for module in (workers, sites, volumes, restic_rpc, image_rpc)
+    for module in (workers, sites, volumes, restic_rpc, group_rpc, image_rpc)
     for each in vars(module).values()
     if isinstance(each, RpcStream)
 }

@@ -21,6 +21,12 @@ def _backup_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
     return backup_jobs(deps)
 
 
+def _continuous_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
+    from orchestr8.master.storage.backups.continuous.jobs import continuous_jobs
+
+    return continuous_jobs(deps)
+
+
 def _archive_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
     from orchestr8.master.storage.recovery.archiver import archive_jobs
 
@@ -47,6 +53,7 @@ def _orphaned_lock_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
 
 STORAGE_JOBS = (
     JobSource("a volume backup", _backup_jobs, subjects=(_VOLUME,)),
+    JobSource("a continuous backup", _continuous_jobs, subjects=(_VOLUME,)),
     JobSource("a WAL archive", _archive_jobs, (_VOLUME,), subjects=(_VOLUME,)),
     JobSource("a volume operation", _snapshot_jobs, _VOLUMES_AND_SNAPSHOTS, subjects=_VOLUMES_AND_SNAPSHOTS),
     JobSource("the provisioning of an NFS volume", nfs_jobs, (_VOLUME,)),

@@ -19,6 +19,7 @@ from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.view import View
+from orchestr8.util.clock import past_time
 
 _ARCHIVE_LAG = dt.timedelta(minutes=1)
 
@@ -47,7 +48,7 @@ def saved_until(
     if status.archive is not None and not is_opted_out(claim.metadata.annotations):
         known += _archived_until(status.archive, status.last.at, heard_at)
     elif (watch := status.watch) is not None:
-        known += filter(None, (watch.at, watch.unsaved_since))
+        known += (past_time(each, now) for each in (watch.at, watch.unsaved_since))
         if watch.unsaved_since is None and heard_at is not None and is_continuous(view, volume, claim):
             known.append(heard_at - watch.check_lag)
     return max(known)

@@ -10,7 +10,14 @@ import msgspec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.backup_policy import is_opted_out, read_schedule
-from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, read_backup_status
+from orchestr8.api.storage.backup_status import (
+    PERIOD_SECONDS,
+    Attempt,
+    ChangeWatch,
+    CompletedBackup,
+    VolumeBackupStatus,
+    read_backup_status,
+)
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
@@ -27,16 +34,22 @@ UNREACHABLE = "TargetUnreachable"  # the last backup cannot be restored now
 CHANGED = "FilesChanged"  # files were rewritten during the last live copy, and no backup command makes up for that
 _OVERDUE_AFTER = dt.timedelta(hours=6)  # leaves time for a large backup, and for others on the same node
 _FIRST_AFTER = dt.timedelta(minutes=10)  # a new volume's application must start before its backup command can work
+_FIRST_CONTINUOUS_AFTER = dt.timedelta(seconds=PERIOD_SECONDS)
 _DAY = dt.timedelta(days=1)
 
 
 class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """``last`` is the newest backup in the current target. ``error`` explains FAILED and UNVERIFIED."""
+    """``last`` is the newest backup in the current target. ``error`` explains FAILED and UNVERIFIED.
+
+    The target has every write before ``saved_until``. A continuous backup saves a change within ``interval_seconds``.
+    """
 
     state: str
     last: CompletedBackup | None = None
     verified: Attempt | None = None
     error: str = ""
+    saved_until: dt.datetime | None = None
+    interval_seconds: int | None = None
 
 
 def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> BackupHealth:
@@ -49,6 +62,9 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         return BackupHealth(state=OPTED_OUT if is_off else NO_TARGET)
     status = status_in(target, volume)
     state, error = OK, ""
+    until, interval = saved_until(view, volume, claim, status, now), None
+    if until is not None and is_continuous(view, volume, claim):
+        interval = (status.watch or ChangeWatch(at=until)).interval
     if is_off:
         state = OPTED_OUT
     elif status.failure is not None:
@@ -58,13 +74,20 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         state = MISSING if abs(now - since) > _OVERDUE_AFTER else PENDING
     elif read_outage(view) is not None:
         state = UNREACHABLE
-    elif is_future(status.last.at, now) or now - _expected_by(claim, status.last) > _OVERDUE_AFTER:
+    elif is_future(status.last.at, now) or now - _expected_by(claim, status.last, until, interval) > _OVERDUE_AFTER:
         state = OLD
     elif status.verified is not None and status.verified.error:
         state, error = UNVERIFIED, status.verified.error
     elif status.last.may_be_inconsistent:
         state = CHANGED
-    return BackupHealth(state=state, last=status.last, verified=status.verified, error=error)
+    return BackupHealth(
+        state=state,
+        last=status.last,
+        verified=status.verified,
+        error=error,
+        saved_until=until,
+        interval_seconds=round(interval.total_seconds()) if interval else None,
+    )
 
 
 def protected_until(view: View, volume: PersistentVolume, now: dt.datetime) -> dt.datetime | None:
@@ -96,12 +119,17 @@ def next_backup_at(
     base_due_at = archive.base_due_at if (archive := status_in(target, volume).archive) else None
     if last is not None and base_due_at is not None and last.at < base_due_at <= now:
         return base_due_at
+    is_watched = is_continuous(view, volume, claim)
+    if last is not None and is_watched:  # only in case its group keeps failing for a reason that no volume records
+        until = saved_until(view, volume, claim, status_in(target, volume), now)
+        return past_time(until, now) + _DAY
     since = past_time(last.at if last else volume.metadata.creation_timestamp or target.since, now)
     due = schedule.after(since, dt.UTC) if schedule else None
     if last is None and schedule and _has_ready_pod(view, claim):
         return since
     if last is None:
-        return min(since + _FIRST_AFTER, due) if due else since + _FIRST_AFTER
+        first = since + (_FIRST_CONTINUOUS_AFTER if is_watched else _FIRST_AFTER)
+        return min(first, due) if due else first
     # By default each volume has its own time of day, which spreads the load on the nodes and the target.
     offset = dt.timedelta(seconds=zlib.crc32(volume.metadata.uid.encode())) % _DAY
     return due or since + _DAY - (since - LONG_AGO - offset) % _DAY
@@ -113,6 +141,10 @@ def _has_ready_pod(view: View, claim: PersistentVolumeClaim) -> bool:
     )
 
 
-def _expected_by(claim: PersistentVolumeClaim, last: CompletedBackup) -> dt.datetime:
+def _expected_by(
+    claim: PersistentVolumeClaim, last: CompletedBackup, until: dt.datetime | None, interval: dt.timedelta | None
+) -> dt.datetime:
+    if until is not None and interval is not None:
+        return until + interval
     schedule = read_schedule(claim.metadata.annotations)
     return (schedule.after(last.at, dt.UTC) if schedule else None) or last.at + _DAY

@@ -7,25 +7,14 @@ from pathlib import Path
 from orchestr8.applications.objects import APPLICATION_LABEL
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
+from tests.cluster.data.chain import CLAIMS, start_chain, workload
 from tests.cluster.data.pauses import watching_pauses
 from tests.cluster.lab.registry import WEB, WEB2
-from tests.cluster.manifests import container, deployment, service
-from tests.cluster.space import Object, Space
-from tests.cluster.volumes.objects import claim, host, mount, node_of, of_claim, volume_of
+from tests.cluster.manifests import deployment
+from tests.cluster.space import Space
+from tests.cluster.volumes.objects import claim, host, node_of, volume_of
 
-# Each number goes to two volumes on one node and then to a third on the other, which acknowledges it.
-_COUNT = "i=0; while i=$((i+1)); do echo $i >>/first/log; echo $i >>/second/log; echo $i; read ack || exit; done"
-_SEND = f"echo '{_COUNT}' >/tmp/count; until nc store 9000 -e sh /tmp/count; do sleep 0.2; done"
-_STORE = "echo 'while read i; do echo $i >>/third/log; echo; done' >/tmp/store; exec nc -ll -p 9000 -e sh /tmp/store"
 _POINTS = 5
-
-
-def _workload(name: str, application: str, node: str, script: str, *claims: str) -> Object:
-    main = container(script, volumeMounts=[mount(each, f"/{each}") for each in claims])
-    volumes, selector = [of_claim(each) for each in claims], {"kubernetes.io/hostname": node}
-    document = deployment(name, replicas=1, containers=[main], volumes=volumes, nodeSelector=selector)
-    document["metadata"]["labels"] = {APPLICATION_LABEL: application}
-    return document
 
 
 def test_point_is_one_instant_and_leaves_the_neighbour_alone(cluster: Cluster, space: Space) -> None:
@@ -44,10 +33,9 @@ def test_point_is_one_instant_and_leaves_the_neighbour_alone(cluster: Cluster, s
 
     front = deployment("front", replicas=0)
     front["metadata"]["labels"] = {APPLICATION_LABEL: "shop"}
-    space.create(*(claim(name, storageClassName="disk") for name in ("first", "second", "third", "other")))
-    space.create(front, service("store", {"port": 9000}), _workload("store", "shop", "w2", _STORE, "third"))
-    space.create(_workload("counter", "shop", "w1", _SEND, "first", "second"))
-    space.create(_workload("blog", "blog", "w1", "while sleep 0.1; do date >>/other/log; done", "other"))
+    space.create(front, claim("other", storageClassName="disk"))
+    start_chain(space)
+    space.create(workload("blog", "blog", "w1", "while sleep 0.1; do date >>/other/log; done", "other"))
     (neighbour,), (counter,), _ = (space.live_pods(name, 1) for name in ("blog", "counter", "store"))
     wait_for_a_write()
 
@@ -59,7 +47,7 @@ def test_point_is_one_instant_and_leaves_the_neighbour_alone(cluster: Cluster, s
     print("pauses in ms:", [round(each * 1000) for each in pauses])
     assert pauses and not neighbours_pauses
 
-    points = list(zip(*map(last_numbers, ("first", "second", "third")), strict=True))
+    points = list(zip(*map(last_numbers, CLAIMS), strict=True))
     assert len(set(points)) == _POINTS
     assert all(third + 1 >= first >= second >= third for first, second, third in points), points
     assert last_numbers("other") == [] and "SnapshotsApart" not in {each["reason"] for each in space.objects("Event")}

@@ -5,11 +5,14 @@ A volume holds one log. Each ``echo TEXT >> FILE`` of a pod appends a line, to w
 
 from __future__ import annotations
 
+import datetime as dt
 import itertools
+import zlib
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -109,6 +112,12 @@ class _Snapshots(NoDisks):
             info = SnapshotInfo(volume=volume, id=f"{PERIODIC_PREFIX}{now:%d%H%M%S%f}", automatic=True, created_at=now)
             self.taken[volume, info.id] = info, data
 
+    async def read_version(self, volume: str) -> str:
+        await trio.lowlevel.checkpoint()
+        if volume not in self._volumes.data:
+            raise VolumeFailed(f"persistentvolume {volume} is not on this node")
+        return f"{zlib.crc32(self._volumes.data[volume]):08x}"
+
     async def trim_automatic(self, volume: str) -> list[Any]:
         await trio.lowlevel.checkpoint()
         return []
@@ -133,6 +142,13 @@ class _Volumes(FakeVolumes):
         self.root, self.disks = f"/fake/{node}", _Snapshots(self, clock)
         self.copy_seconds, self.transfer_seconds = 1.5, 0.0
         self._clock = clock
+        self.frozen_data: dict[str, bytes] = {}
+
+    @asynccontextmanager
+    async def frozen(self, name: str) -> AsyncIterator[FrozenFiles]:
+        async with super().frozen(name) as files:
+            self.frozen_data[name] = self.data[name]
+            yield files
 
     def move_to_trash(self, name: str, origin: TrashOrigin) -> None:
         self.trash.now = self._clock.now()
@@ -201,6 +217,16 @@ class _Restic:
         self._backups.append((record, data))
         return record
 
+    async def save_part(self, directory: Path, *, volume_uid: str, taken_at: dt.datetime, **_: object) -> object:
+        data = self._volumes.frozen_data[directory.name]
+        await trio.sleep(self._volumes.copy_seconds)
+        fields = {"at": taken_at, "volume_uid": volume_uid, "size_bytes": len(data), "is_continuous": True}
+        return SimpleNamespace(record=BackupRecord(id=f"c{len(self._backups):07x}", **fields), data=data)
+
+    async def confirm(self, pending: Any) -> None:
+        await trio.lowlevel.checkpoint()
+        self._backups.append((pending.record, pending.data))
+
     async def list_backups(self) -> list[BackupRecord]:
         await trio.lowlevel.checkpoint()
         return [record for record, _ in self._backups]
@@ -239,6 +265,7 @@ class SimStorage:
         monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
         monkeypatch.setattr("orchestr8.master.storage.backups.catalog._read_on_master", self._list_on_master)
         monkeypatch.setattr(f"{package}.backups.try_restore", AsyncMock(return_value=TrialReport()))
+        monkeypatch.setattr(f"{package}.group_backups._paused", lambda *_: nullcontext())  # writes are rare here
         monkeypatch.setattr(f"{package}.snapshots.summarize_changes", lambda *paths: ChangeSummary(modified=1))
 
     def slow_down(self, seconds: float) -> None:
@@ -258,6 +285,11 @@ class SimStorage:
     def read(self, claim: str, namespace: str = "default") -> list[str]:
         """Return the lines in a claim's volume, as the pods wrote them."""
         return [line.rpartition(" #")[0] for line in self.lines(claim, namespace)]
+
+    def write(self, claim: str, text: str, namespace: str = "default") -> None:
+        """Append a line as a pod would."""
+        volume = self.volume(claim, namespace)
+        self._append(f"{storage.node_of(volume)}/{volume.metadata.name}", text.encode())
 
     def last_restore_point(self, claim: str) -> list[str]:
         """Return the lines in the newest snapshot of a claim's volume, as the pods wrote them."""

@@ -43,7 +43,7 @@ async def test_objects_are_adopted_and_the_spec_follows_them(tmp_path, autojump_
         await cluster.apply(*application_objects(DeployOptions(name="shop", image=image, env={"A": "$(B)"})))
         assert (await settled(cluster)).obj.spec == {"source": {"image": image}, "env": {"A": "$(B)"}}
         table = " ".join((await cluster.run("get apps")).split())
-        assert "NAME URL VERSION HEALTH DATA LAST BACKUP UPDATE AGE shop" in table and "shop:1 Healthy" in table
+        assert "NAME URL VERSION HEALTH DATA AT RISK UPDATE AGE shop" in table and "shop:1 Healthy" in table
         assert cluster.view.stored("Deployment", "default", "shop").obj.metadata.generation == 1
 
         await cluster.run("set env deploy/shop A- C=d")

@@ -126,6 +126,8 @@ def _backup_cell(health: dict[str, Any]) -> str:
     if health["state"] == "Unmanaged":
         return "-"
     age = f"{printing.age_of(health['last']['at'])} ago" if health.get("last") else "none"
+    if health["state"] == "Ok" and health.get("intervalSeconds"):  # an idle volume's backup is old, but current
+        return f"{age} (continuous)"
     return age if health["state"] in ("Ok", "NoTarget") else f"{age} ({health['state']})"
 
 

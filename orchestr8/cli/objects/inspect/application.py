@@ -37,6 +37,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Databases": status.databases,
         "Claims": status.claims,
         "Backup": [backup],
+        "At risk": [status.at_risk],
         "No backup": status.unprotected,
     }
     for title, texts in sections.items():

@@ -50,7 +50,7 @@ import { deletedApplication } from "./deleted.js";
 import { domainsTab } from "./domains.js";
 import { LiveApplication, referenceOf } from "./live.js";
 import { readRevisions, releaseLine, releasesTab } from "./releases.js";
-import { APPLICATION, healthOf, lastBackupOf, urlLink } from "./summary.js";
+import { APPLICATION, atRiskOf, healthOf, lastBackupOf, urlLink } from "./summary.js";
 
 const PROJECT = "compose.orchestr8.io/project";
 
@@ -170,6 +170,7 @@ function summaryOf(app, revisions, volumes) {
     ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
     ["Disk", volumes?.length > 0 && diskUse(volumes)],
     ["Last backup", lastBackupOf(app)],
+    ["At risk", atRiskOf(app)],
     notBackedUp(app),
   ]);
 }
@@ -237,7 +238,7 @@ async function backupsTab(app, page) {
   // Unlike the table's details, the status is readable without cluster-wide access.
   const last = app.view(
     () => app.status,
-    () => facts([["Last backup", none.hidden && lastBackupOf(app)], notBackedUp(app)]),
+    () => facts([["Last backup", none.hidden && lastBackupOf(app)], ["At risk", atRiskOf(app)], notBackedUp(app)]),
   );
   return section("Volumes", last, volumes, none);
 }

@@ -24,5 +24,14 @@ export function lastBackupOf({ status: { lastBackup = "", data = "", claims = []
   return claims.length || unprotected.length ? status("warn", data || "not backed up") : muted("no data");
 }
 
+/**
+ * Returns what the loss of the application's nodes would cost now, or "" if it has no data.
+ * @param {ApiObject} application
+ */
+export function atRiskOf({ status: { atRisk = "" } = {} }) {
+  const [, period] = /^<(.+)/.exec(atRisk) ?? [];
+  return period ? `under ${period} of writes` : atRisk && status("warn", atRisk);
+}
+
 export const urlLink = (url) =>
   /^https?:\/\//.test(url) ? h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url) : url;

@@ -12,6 +12,7 @@ import msgspec
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import BACKUP, CHANGES, CLAIM, OperationSpec
 from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.errors import Conflict
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver import authorization
@@ -25,6 +26,7 @@ from orchestr8.master.storage.backups.plan import DueRun, due_runs
 from orchestr8.master.storage.backups.runner import BackupRunner
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.store.view import View
 from orchestr8.util.retries import Backoff
 
 _IN_CLUSTER = TurnLimit("backups", 4)  # all nodes share the target, and often one uplink
@@ -36,13 +38,7 @@ def backup_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
     view = deps.store.view()
     for due in sorted(due_runs(view, deps.clock.now()), key=lambda each: each.at):
         claim, node = due.bound.claim.metadata, due.bound.node.metadata.name
-        requests = unfinished_requests(view, claim.namespace)
-        # Queued behind a manual backup, it would become `latest` with the risky change that the user makes next.
-        if not due.is_trial and (BACKUP, claim.name) in ((each.spec.type, each.spec.target) for each in requests):
-            continue
-        if (CLAIM, claim.name, CHANGES) in (
-            (u.kind, u.name, u.access) for each in requests for u in each.status.uses or ()
-        ):
+        if awaits_operation(view, due.bound.claim, is_trial=due.is_trial):
             continue
         yield LeaderJob(
             key=(due.bound.volume.metadata.uid, node, due.is_trial, due.at),
@@ -51,6 +47,14 @@ def backup_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
             backoff=_PAUSE,
             shown_as=OperationSpec("TrialRestore" if due.is_trial else BACKUP, claim.name),
         )
+
+
+def awaits_operation(view: View, claim: PersistentVolumeClaim, *, is_trial: bool) -> bool:
+    name, requests = claim.metadata.name, unfinished_requests(view, claim.metadata.namespace)
+    # Queued behind a manual backup, it would become `latest` with the risky change that the user makes next.
+    if not is_trial and (BACKUP, name) in ((each.spec.type, each.spec.target) for each in requests):
+        return True
+    return (CLAIM, name, CHANGES) in ((u.kind, u.name, u.access) for each in requests for u in each.status.uses or ())
 
 
 async def _back_up(deps: FeatureDeps, due: DueRun, run: StartedJob) -> object:
@@ -66,7 +70,7 @@ async def _back_up(deps: FeatureDeps, due: DueRun, run: StartedJob) -> object:
             run.must_finish = True
             prepared_at = await BackupRunner(deps, _current(deps, due)).prepare(run.progress)
             run.must_finish = False
-        async with run.turn(*_limits(due)):
+        async with run.turn(*scheduled_limits(due.bound.node.metadata.name)):
             await preparing.aclose()
             run.must_finish = True
             runner = BackupRunner(deps, _current(deps, due))
@@ -77,14 +81,14 @@ async def _back_up(deps: FeatureDeps, due: DueRun, run: StartedJob) -> object:
 
 
 async def _verify(deps: ApiDeps, due: DueRun, run: StartedJob) -> None:
-    async with run.turn(*_limits(due)):
+    async with run.turn(*scheduled_limits(due.bound.node.metadata.name)):
         run.must_finish = True
         run.progress.step("reading the newest backup")
         await BackupRunner(deps, _current(deps, due)).verify(partial(try_server, deps, run.progress))
 
 
-def _limits(due: DueRun) -> tuple[TurnLimit, ...]:
-    return _IN_CLUSTER, TurnLimit(("backups", due.bound.node.metadata.name), 1)
+def scheduled_limits(node: str) -> tuple[TurnLimit, ...]:
+    return _IN_CLUSTER, TurnLimit(("backups", node), 1)
 
 
 def _current(deps: FeatureDeps, due: DueRun) -> BoundClaim:

@@ -15,6 +15,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import BackupPolicy, is_opted_out
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, awaits_trial
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.ownership import OWNED
 from orchestr8.backup.restic.messages import BackupRecord, Retention
@@ -22,6 +23,7 @@ from orchestr8.limits import REWIND_SECONDS
 from orchestr8.master.storage.access.serving_nodes import holds_volume, node_serving
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.volume_rules.backup_target import read_ownership, read_target
+from orchestr8.master.volume_rules.exposure import is_continuous
 from orchestr8.master.volume_rules.volume_backups import claim_of, next_backup_at, status_in
 from orchestr8.store.view import View
 from orchestr8.util.clock import is_future, past_time
@@ -96,7 +98,7 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[DueRun]:
             continue
         status = status_in(target, volume)
         backup_at = (
-            _retry_at(status.failure, _BACKUP_BACKOFF, now)
+            _retry_at(status.failure, _backup_backoff(view, volume, claim, status), now)
             if status.failure
             else next_backup_at(view, target, volume, claim, now)
         )
@@ -121,14 +123,24 @@ def due_first_backups(view: View, namespace: str, now: dt.datetime) -> list[str]
     ]
 
 
+def _backup_backoff(
+    view: View, volume: PersistentVolume, claim: PersistentVolumeClaim, status: VolumeBackupStatus
+) -> Backoff:
+    """Continuous backups resume within their period once the cause is gone."""
+    if status.watch is None or not is_continuous(view, volume, claim):
+        return _BACKUP_BACKOFF
+    return _BACKUP_BACKOFF._replace(longest_seconds=status.watch.period_seconds)
+
+
 def _next_verification_at(status: VolumeBackupStatus, now: dt.datetime) -> dt.datetime | None:
     if status.last is None:
         return None
     if status.verified is None or is_future(status.verified.at, now):
         return status.last.at
-    # A new backup is the remedy for a failed trial restore, so it is tried without the backoff.
+    # A new backup is the remedy for a failed trial restore, so it is tried without the backoff. Continuous ones are
+    # too frequent for that.
     is_newer = status.last.at > status.verified.at or status.verified.last_backup not in ("", status.last.id)
-    if status.verified.error and is_newer:
+    if status.verified.error and is_newer and not status.last.is_continuous:
         return status.last.at
     if awaits_trial(status.last, status.verified):
         delay = min(dt.timedelta(hours=status.last.size_bytes // _TRIAL_BYTES_PER_HOUR), _TRIAL_DELAY_MAX)

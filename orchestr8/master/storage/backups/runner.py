@@ -10,14 +10,11 @@ from typing import NamedTuple
 import msgspec
 
 from orchestr8.api.core.events import PurgedData
-from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.backup_policy import COMMAND, read_policy
 from orchestr8.api.storage.backup_status import (
-    BACKUP_STATUS,
     Attempt,
     CompletedBackup,
-    VolumeBackupStatus,
     read_backup_status,
     with_backup,
     with_failure,
@@ -28,7 +25,7 @@ from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import data_uids
-from orchestr8.api.storage.volume import PersistentVolume, claim_arguments, is_locally_provisioned
+from orchestr8.api.storage.volume import claim_arguments, is_locally_provisioned
 from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
@@ -36,21 +33,20 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.progress import Progress
-from orchestr8.master.operations.writes import emit_event, propose_steps
-from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.operations.writes import emit_event
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access.csi_access import current_user, with_mount_pod
 from orchestr8.master.storage.access.streams import call_restic
 from orchestr8.master.storage.backups import hook, plan
 from orchestr8.master.storage.backups.catalog import check_has_restic, read_repository
 from orchestr8.master.storage.backups.database_server import backup_mode, database_server, with_doubt
+from orchestr8.master.storage.backups.records import StatusUpdate, record_statuses
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.purges import record_purge
+from orchestr8.master.storage.purges import audit_purge, record_purge
 from orchestr8.master.storage.recovery.points import count_needed_backups
 from orchestr8.master.volume_rules.backup_target import BackupTarget, TargetNotOwned, read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.plan import PlannedEvent
-from orchestr8.store.view import View
 
 
 class ServerTrial(NamedTuple):
@@ -125,27 +121,51 @@ class BackupRunner:
         )
         return backup
 
-    async def prune(self) -> None:
-        """Apply the retention policy. After a failed trial restore an older backup may be the only good one."""
+    async def check(self) -> list[restic_rpc.BackupRecord]:
+        """Return the volume's backups if the target has all their data. Records and raises a failure.
+
+        A continuous backup leaves this for later. After a failure, the retry makes a new backup.
+        """
+        last = status_in(self._target, self._check_available().volume).last
+        async with self._recording_failure(Unavailable, Conflict):
+            request = restic_rpc.ListRequest(repository=self._repository())
+            listed = await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_CHECK, request)
+            backups = [each for each in listed if each.volume_uid in data_uids(self._bound.volume)]
+            if plan.is_gone(last, backups):
+                raise NotFound("the target no longer has this volume's last backup")
+        return backups
+
+    async def prune(self, listed: Sequence[restic_rpc.BackupRecord] = ()) -> None:
+        """Apply the retention policy, to the backups that were just ``listed`` if there are any.
+
+        After a failed trial restore an older backup may be the only good one, so only the continuous ones are thinned.
+        """
         try:
             bound = self._check_available()
             verified = read_backup_status(bound.volume).verified
-            if verified is not None and verified.error:
+            is_doubtful = verified is not None and bool(verified.error)
+            if is_doubtful and not listed:
                 return
             repository = self._repository()
             policy = read_policy(bound.claim.metadata.annotations)
-            backups = await self._own_backups(repository)
+            backups = listed or await self._own_backups(repository)
             clock = self._deps.clock
             keep = plan.retention(policy, backups, clock.now(), clock.skipped())
             keep = msgspec.structs.replace(
                 keep, last=max(keep.last, count_needed_backups(backups, clock.settled_now()))
             )
+            if is_doubtful:
+                keep = restic_rpc.Retention(last=len(backups), hourly=len(backups))
             uid = bound.volume.metadata.uid
             newest = backups[-1].id if backups else ""
             request = restic_rpc.PruneRequest(repository=repository, volume_uid=uid, keep=keep, newest=newest)
+            frequent = {each.id for each in backups if each.is_continuous}
             for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
                 data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)
-                await record_purge(self._deps, data, hook.BACKUP_USER, self._node, bound.claim)
+                if backup in frequent:  # their events would displace all others
+                    audit_purge(self._deps, data, hook.BACKUP_USER)
+                else:
+                    await record_purge(self._deps, data, hook.BACKUP_USER, self._node, bound.claim)
         except Orchestr8Error as error:
             await self._emit("Warning", "BackupPruneFailed", f"Cannot remove old backups: {error.message}")
 
@@ -203,10 +223,12 @@ class BackupRunner:
         )
 
     @asynccontextmanager
-    async def _recording_failure(self) -> AsyncIterator[None]:
+    async def _recording_failure(self, *passed_on: type[Orchestr8Error]) -> AsyncIterator[None]:
         try:
             with raising(Orchestr8Error, "a volume backup", volume=self._bound.volume.metadata.name):
                 yield
+        except passed_on:
+            raise
         except Orchestr8Error as error:
             why, now = error.message, self._deps.clock.now()
             await self.record(lambda status: with_failure(status, now, why))
@@ -273,19 +295,9 @@ class BackupRunner:
         backups = await read_repository(self._deps.sessions, self._node, repository)
         return [each for each in backups if each.volume_uid in data_uids(self._bound.volume)]
 
-    async def record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
+    async def record(self, update: StatusUpdate) -> None:
         """Update the volume's status, unless the volume or the target has been replaced in the meantime."""
-
-        def step(view: View) -> TransactionStep | None:
-            meta = self._bound.volume.metadata
-            volume, target = view.get(PersistentVolume, "", meta.name), read_target(view)
-            if not volume or volume.metadata.uid != meta.uid or not target or target.address != self._target.address:
-                return None
-            text = msgspec.json.encode(update(status_in(target, volume))).decode()
-            changed = with_metadata(volume, annotations={**volume.metadata.annotations, BACKUP_STATUS: text})
-            return TransactionStep((unchanged(volume),), (put(changed),))
-
-        await propose_steps(self._deps, step)
+        await record_statuses(self._deps, self._target.address, [(self._bound.volume, update)])
 
     async def _emit(self, type_: str, reason: str, message: str) -> None:
         await emit_event(self._deps, "volume-backup", PlannedEvent(self._bound.claim, type_, reason, message))

@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.machinery.columns import age
+from orchestr8.api.machinery.columns import age, duration
 from orchestr8.api.storage.backup_policy import COMMAND
-from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, awaits_trial
+from orchestr8.api.storage.backup_status import PERIOD_SECONDS, UPLOAD_SECONDS, Attempt, CompletedBackup, awaits_trial
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of, supports_backups
 from orchestr8.api.storage.unprotected_data import EXCLUDED, TEMPORARY
@@ -32,6 +32,7 @@ from orchestr8.problems import CLUSTER, Problem, affected_object
 from orchestr8.store.view import View
 
 _LISTED_SEPARATELY = 3  # more claims with the same problem usually share a cause, such as an unreachable target
+_NOTABLY_LATER = dt.timedelta(minutes=5)
 # state -> (reason, what is wrong with one claim, what is wrong with many)
 _PROBLEMS = {
     states.FAILED: ("VolumeBackupFailed", "its backup failed", "failed to back up"),
@@ -88,6 +89,8 @@ def describe_backup(health: BackupHealth, now: dt.datetime) -> str:
     source = "live copy" if health.last.is_live_copy else "snapshot"
     source += " that may be inconsistent" if health.last.may_be_inconsistent else ""
     where = ", but the backup target cannot be reached" if health.state == states.UNREACHABLE else ""
+    if health.interval_seconds and health.saved_until and health.saved_until - health.last.at > _NOTABLY_LATER:
+        where = f", with every change until {age(health.saved_until, now)} ago{where}"
     return f"a backup that is {age(health.last.at, now)} old ({source}, {trial}){where}"
 
 
@@ -184,7 +187,8 @@ def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
     """Summarise the backups of all data in JSON-compatible form. Return None if there is no data."""
-    healths = [backup_health(view, each.volume, now) for each in claimed_volumes(view).values()]
+    by_claim = {"/".join(key): backup_health(view, each.volume, now) for key, each in claimed_volumes(view).items()}
+    healths = by_claim.values()
     unprotected = all_unprotected(view)
     if not healths and not unprotected:
         return None
@@ -199,11 +203,11 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
         noun = "volume is" if expected == 1 else "volumes are"
         line = f"{expected} {noun} NOT backed up: set a target with `orchestr8 backup target set URL`"
     else:
-        current = [each.last for each in healths if each.state == states.OK and each.last is not None]
+        current = [each for each in healths if each.state == states.OK]
         parts = [f"{counts[states.OK]} of {expected} up to date"] if expected else []
-        if current:
-            live = sum(each.is_live_copy for each in current)
-            parts[0] += f" (oldest {age(min(each.at for each in current), now)}, {live} as a live copy)"
+        if until := min((each.saved_until for each in current if each.saved_until), default=None):
+            live = sum(each.last.is_live_copy for each in current if each.last)
+            parts[0] += f" (at most {age(until, now)} of writes at risk, {live} as a live copy)"
         others = {
             states.CHANGED: "changed during a live copy",
             states.UNREACHABLE: "in a target that cannot be reached",
@@ -215,5 +219,17 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
     if target := read_target(view):
         claims = claimed_volumes(view).items()
         gaps = (describe_gap("/".join(key), states.status_in(target, each.volume)) for key, each in claims)
-        line = "; ".join([line, *list(filter(None, gaps))[:_LISTED_SEPARATELY]])
+        line = "; ".join([line, *_describe_intervals(by_claim), *list(filter(None, gaps))[:_LISTED_SEPARATELY]])
     return {"states": dict(sorted(counts.items())), "line": line, "unprotected": msgspec.to_builtins(unprotected)}
+
+
+def _describe_intervals(healths: Mapping[str, BackupHealth]) -> list[str]:
+    """Name the claims whose continuous backups cost too much for the usual interval, the slowest first."""
+    slow = sorted(
+        (-each.interval_seconds, name)
+        for name, each in healths.items()
+        if each.interval_seconds and each.interval_seconds > PERIOD_SECONDS + UPLOAD_SECONDS
+    )
+    named = [f"{name} within {duration(-minus)}" for minus, name in slow[:_LISTED_SEPARATELY]]
+    others = f" and {len(slow) - len(named)} more" if slow[len(named) :] else ""
+    return [f"too costly to back up within 5m of a change: {', '.join(named)}{others}"] if slow else []

@@ -40,6 +40,7 @@ def write_volume(series: Exposition, view: View, claimed: ClaimedVolume, now: dt
         series.add(
             labels,
             orchestr8_volume_backup_age_seconds=_seconds_since(health.last.at, now),
+            orchestr8_volume_at_risk_seconds=_seconds_since(health.saved_until or health.last.at, now),
             orchestr8_volume_backup_size_bytes=health.last.size_bytes,
             orchestr8_volume_backup_live_copy=int(health.last.is_live_copy),
         )
@@ -55,6 +56,7 @@ def write_volume(series: Exposition, view: View, claimed: ClaimedVolume, now: dt
     series.describe(
         orchestr8_volume_backup_state="1 for the current state of the claim's backups.",
         orchestr8_volume_backup_age_seconds="Age of the claim's last successful backup.",
+        orchestr8_volume_at_risk_seconds="Age of the oldest write that the backup target may lack.",
         orchestr8_volume_backup_size_bytes="Size of the data in the last successful backup.",
         orchestr8_volume_backup_live_copy="1 if the last backup was read from live files, 0 if from a snapshot.",
         orchestr8_volume_verification_age_seconds="Time since the last trial restore.",

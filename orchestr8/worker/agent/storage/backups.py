@@ -1,13 +1,14 @@
 """Serves the backup streams of backup/restic/messages.py by running restic on this node's volumes.
 
 Backups, prunes and verifications take turns, so that they leave the node to its pods. Restores and lists have turns of
-their own, because somebody is waiting for them.
+their own, because somebody is waiting for them, and so do continuous backups.
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
@@ -16,7 +17,9 @@ import msgspec
 import trio
 
 from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic import group_messages as group_rpc
 from orchestr8.backup.restic import messages as restic_rpc
+from orchestr8.backup.restic.group_messages import GroupOrder, GroupReport
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     BackupRequest,
@@ -38,7 +41,7 @@ from orchestr8.backup.restic.runner import Restic, open_restic
 from orchestr8.backup.restic.saving import OnProgress
 from orchestr8.backup.restic.trial import try_restore
 from orchestr8.backup.wal.archive import list_uploads
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.rpc.methods import Received, ReplyStream, Sent, TypedStream
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.trees import remove_tree
@@ -46,6 +49,7 @@ from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
+from orchestr8.worker.agent.storage.group_backups import back_up_group, read_versions
 from orchestr8.worker.agent.storage.server_copy import FindServer, ModeUnusable, save_copy
 from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
 from orchestr8.worker.agent.storage.wal import WalUploader, read_base
@@ -53,7 +57,8 @@ from orchestr8.worker.agent.storage.wal import WalUploader, read_base
 T = TypeVar("T")
 
 _PROGRESS_SECONDS = 1.0
-_RESTORES_MAX, _LISTS_MAX = 2, 4
+_RESTORES_MAX, _LISTS_MAX, _GROUPS_MAX = 2, 4, 8
+_STEP_SECONDS = 6 * 3_600.0  # another node may have much to upload
 _PAGE_UPLOADS = 500
 
 
@@ -72,6 +77,9 @@ class VolumeBackupService:
         self._background = trio.CapacityLimiter(1)
         self._restores = trio.CapacityLimiter(_RESTORES_MAX)
         self._lists = trio.CapacityLimiter(_LISTS_MAX)
+        self._groups = trio.CapacityLimiter(_GROUPS_MAX)
+        # A prune locks its repository, which would fail a continuous backup.
+        self._repository_locks = weakref.WeakValueDictionary[str, trio.Lock]()
         self._cleaning = trio.Lock()
         self._is_clean = False
         self._wal = WalUploader(volumes, self._turn)
@@ -79,6 +87,9 @@ class VolumeBackupService:
             restic_rpc.BACKUP_CREATE.streamed_by(self._create),
             restic_rpc.BACKUP_LIST.answered_by(self._list),
             restic_rpc.BACKUP_PRUNE.streamed_by(self._prune),
+            restic_rpc.BACKUP_CHECK.streamed_by(self._check),
+            group_rpc.BACKUP_VERSIONS.answered_by(functools.partial(read_versions, volumes)),
+            group_rpc.BACKUP_GROUP.streamed_by(self._back_up_group),
             restic_rpc.BACKUP_VERIFY.streamed_by(self._verify),
             restic_rpc.BACKUP_RESTORE.streamed_by(self._restore),
             restic_rpc.BACKUP_REFILL.streamed_by(self._refill),
@@ -143,9 +154,33 @@ class VolumeBackupService:
         async with self._turn(self._lists, params.repository) as restic:
             return ResticResponse(result=await restic.list_backups())
 
-    async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
+    async def _check(self, request: ListRequest, stream: ReplyStream[ResticResponse[list[BackupRecord]]]) -> None:
         async def work(on_progress: OnProgress) -> list[BackupRecord]:
             async with self._turn(self._background, request.repository) as restic:
+                await trio.to_thread.run_sync(trim_cache, self._work_directory)
+                await restic.check(with_cache=True)
+                return await restic.list_backups()
+
+        await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
+
+    async def _back_up_group(
+        self, request: group_rpc.GroupRequest, stream: TypedStream[ResticResponse[GroupReport], GroupOrder]
+    ) -> None:
+        async def keep_step(report: GroupReport) -> GroupOrder:
+            with trio.move_on_after(_STEP_SECONDS), contextlib.suppress(trio.EndOfChannel):
+                await stream.send(ResticResponse(result=report))
+                return await stream.receive()
+            raise Unavailable("the master has abandoned the backup")
+
+        async def work(on_progress: OnProgress) -> GroupReport:
+            async with self._groups:
+                return await back_up_group(self._volumes, request.members, self._alone_in, keep_step)
+
+        await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
+
+    async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
+        async def work(on_progress: OnProgress) -> list[BackupRecord]:
+            async with self._background, self._alone_in(request.repository) as restic:
                 return await restic.prune(request.volume_uid, request.keep, request.newest)
 
         deleted = await _with_progress(stream, ResticResponse, work)
@@ -222,12 +257,22 @@ class VolumeBackupService:
 
     @contextlib.asynccontextmanager
     async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:
+        async with limiter, self._open(repository) as restic:
+            yield restic
+
+    @contextlib.asynccontextmanager
+    async def _alone_in(self, repository: Repository) -> AsyncIterator[Restic]:
+        async with self._repository_locks.setdefault(repository.path, trio.Lock()), self._open(repository) as restic:
+            yield restic
+
+    @contextlib.asynccontextmanager
+    async def _open(self, repository: Repository) -> AsyncIterator[Restic]:
         async with self._cleaning:
             if not self._is_clean:  # the previous worker may have been killed during a run
                 await trio.to_thread.run_sync(remove_abandoned_files, self._work_directory)
                 await self._remove_trial()
                 self._is_clean = True
-        async with limiter, open_restic(repository, self._work_directory) as restic:
+        async with open_restic(repository, self._work_directory) as restic:
             yield restic
 
     async def _remove_trial(self) -> None:

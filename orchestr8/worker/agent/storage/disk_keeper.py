@@ -85,11 +85,12 @@ class DiskKeeper:
     async def _snapshot_if_due(self, volume: PersistentVolume) -> None:
         """A change of the object makes a snapshot due at once, because a restore may have replaced the data.
 
-        A change of its size does not, or the snapshots would keep every stage of a bulk load.
+        A change of its size does not, or the snapshots would keep every stage of a bulk load. Nor does a backup.
         """
         name = volume.metadata.name
         last, due = self._next_snapshots.get(name, (volume, 0.0))
         is_changed = last.metadata.resource_version != volume.metadata.resource_version
+        is_changed = is_changed and read_backup_status(last).watch == read_backup_status(volume).watch
         if trio.current_time() < due and not (is_changed and _sizes_of(last) == _sizes_of(volume)):
             self._next_snapshots[name] = volume, due
             return

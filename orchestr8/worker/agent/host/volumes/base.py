@@ -208,6 +208,10 @@ class DiskHost(Protocol):
 
     async def list_trashed_snapshots(self, entry_id: str) -> list[volume_rpc.SnapshotInfo]: ...
 
+    async def read_version(self, volume: str) -> str:
+        """Return a text that changes with a btrfs volume's files, or "" for any other volume. This is cheap."""
+        ...
+
     async def take_periodic(self, volume: str) -> None:
         """Snapshot a mounted btrfs volume if it has changed and has room, and thin out its periodic snapshots."""
         ...

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.limits import BACKUP_PAUSE_SECONDS
 from orchestr8.util.async_programs import open_program
 from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.cgroups import ROOT, is_unified
 
-PAUSE_SECONDS_MAX = 30
 _RECORD = (
     ".paused"  # prefix of a file in the directory of the volumes, in case the shell is killed together with the worker
 )
@@ -53,7 +53,7 @@ def find_writers(*directories: str) -> list[Path]:
 
 
 @contextlib.asynccontextmanager
-async def paused(directory: str, volumes_root: Path, seconds: int = PAUSE_SECONDS_MAX) -> AsyncIterator[None]:
+async def paused(directory: str, volumes_root: Path, seconds: int = BACKUP_PAUSE_SECONDS) -> AsyncIterator[None]:
     """Pause the directory's writers until the block ends, or for ``seconds``. Raises OSError.
 
     A container may fail to freeze, or start meanwhile, so the caller must check that the files did not change.

@@ -128,13 +128,13 @@ def find_nested_subvolume(subvolume: Path) -> str:
 
 def read_last_change(subvolume: Path) -> int:
     """Return the last committed transaction that changed a file. A snapshot inherits the number from its source."""
-    return _read_root(subvolume)[1]
+    return read_root(subvolume)[1]
 
 
 def set_received(subvolume: Path, snapshot: Path) -> None:
     """Let `btrfs receive` apply changes to this subvolume that are sent with ``snapshot`` as their parent."""
     with opened(subvolume) as descriptor:
-        fcntl.ioctl(descriptor, _SET_RECEIVED, bytearray(_RECEIVED.pack(*_read_root(snapshot))))
+        fcntl.ioctl(descriptor, _SET_RECEIVED, bytearray(_RECEIVED.pack(*read_root(snapshot))))
 
 
 def commit(mount_point: Path) -> None:
@@ -307,7 +307,8 @@ def _read_info(descriptor: int) -> tuple[int, bytes]:
     return newest_device, file_system
 
 
-def _read_root(subvolume: Path) -> tuple[bytes, int]:
+def read_root(subvolume: Path) -> tuple[bytes, int]:
+    """Return a subvolume's UUID and its last change."""
     with opened(subvolume) as descriptor:
         tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
         return max(_ROOT.unpack_from(item) for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_ITEM))

@@ -70,6 +70,9 @@ class LinuxDisks:
     async def list_trashed_snapshots(self, entry_id: str) -> list[volume_rpc.SnapshotInfo]:
         return await self._in_thread(lambda: snapshots.list_snapshots(self._directories.trash.generation(entry_id)))
 
+    async def read_version(self, volume: str) -> str:
+        return await self._in_upkeep_thread(self._read_version, volume)
+
     async def take_periodic(self, volume: str) -> None:
         await self._in_upkeep_thread(self._take_periodic, volume)
 
@@ -249,6 +252,16 @@ class LinuxDisks:
                 return [] if self._guard.is_about_to_review(disk) else self._trimmers[volume].trim(disk)
             self._trimmers.pop(volume, None)
             return []
+
+    def _read_version(self, volume: str) -> str:
+        """The sync blocks while the device is frozen. Later calls then give up, so that threads do not pile up."""
+        if not (lock := self._directories.lock(volume)).acquire(timeout=_LOCK_SECONDS):
+            raise VolumeFailed(f"persistentvolume {volume!r} is busy")
+        try:
+            disk = self._existing_disk(volume)
+            return snapshots.read_version(self._mounted(volume)) if disk and disk.fs_type == BTRFS else ""
+        finally:
+            lock.release()
 
     def _take_periodic(self, volume: str) -> None:
         with self._directories.lock(volume):

@@ -135,6 +135,13 @@ def has_changed_since(disk: VolumeDisk, snapshot_id: str) -> bool:
     return btrfs.read_last_change(disk.files.parent) != btrfs.read_last_change(subvolume_of(disk, snapshot_id))
 
 
+def read_version(disk: VolumeDisk) -> str:
+    """A rollback changes the subvolume's UUID, and a write the number of its last transaction."""
+    sync_file_system(disk.mount_point)
+    identifier, transaction = btrfs.read_root(disk.files.parent)
+    return f"{identifier.hex()}/{transaction}"
+
+
 def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
     marker = _marker(disk.generation, snapshot_id)
     for each in (disk.mount_point / _MARKERS / snapshot_id, marker):
