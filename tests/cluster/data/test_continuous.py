@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 
 import pytest
@@ -15,8 +16,6 @@ from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, volume_of
 from tests.support.backup.servers import RESTIC, Garage
 
-_LONG_AGO = "2020-01-01T00:00:00Z"
-
 
 @pytest.mark.parametrize("second_class", ["local", pytest.param("disk", marks=pytest.mark.slow)])
 def test_backups_are_of_one_instant(cluster: Cluster, space: Space, s3: Garage, second_class: str) -> None:
@@ -25,14 +24,15 @@ def test_backups_are_of_one_instant(cluster: Cluster, space: Space, s3: Garage, 
 
     def back_up(*names: str) -> None:
         """Move the last backups into the past, which makes their group due."""
+        earlier = f"{dt.datetime.now(dt.UTC) - dt.timedelta(hours=6):%FT%T}Z"
         for name in names:
             aged = status(name)
-            aged["last"]["at"] = _LONG_AGO
-            aged["watch"] = aged.get("watch", {}) | {"at": _LONG_AGO, "unsavedSince": _LONG_AGO}
+            aged["last"]["at"] = earlier
+            aged["watch"] = aged.get("watch", {}) | {"at": earlier, "unsavedSince": earlier}
             volume = volume_of(space, name)["metadata"]["name"]
             cluster.cli("annotate", "--overwrite", "pv", volume, f"{BACKUP_STATUS}={json.dumps(aged)}")
         for name in names:
-            until(f"{name} is saved", lambda n=name: status(n)["watch"]["at"], holds=_LONG_AGO.__ne__, seconds=120)
+            until(f"{name} is saved", lambda n=name: status(n)["watch"]["at"], holds=earlier.__ne__, seconds=120)
 
     def restic(name: str, arguments: str) -> str:
         script = (
