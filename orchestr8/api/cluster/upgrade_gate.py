@@ -35,6 +35,7 @@ class Feature(Enum):
     DEVELOPERS = "0.4.0", "give a namespace to a developer"
     EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
+    BACKUP_LOCK = "0.4.0", "lock backups"
     REQUEST_LOG = "0.4.0", "log requests"
     SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
     CONTINUOUS_BACKUPS = "0.4.0", "back up a volume after each change"

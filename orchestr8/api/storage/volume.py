@@ -36,6 +36,7 @@ OLD_COPIES = "orchestr8.io/old-copies"
 DISCARDED = "discarded"  # the reason for a second copy that is no longer needed
 NAMESPACE_UID = "orchestr8.io/namespace-uid"  # annotation of a managed volume: the namespace that owns its data
 RESTORE_POINT_DELETED = "RestorePointDeleted"  # event reason: a full volume has lost a recent automatic snapshot
+RESTORE_REPLACES = "orchestr8.io/restore-replaces"  # annotation: a pending restore also replaces existing data
 AWAITS_RESTORE = "orchestr8.io/awaits-restore"  # claim annotation: a backup or trash entry; pods wait for any restore
 RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
 NO_BACKUP = "no-backup"  # its value once the leader has found neither the data nor a backup

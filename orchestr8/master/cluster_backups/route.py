@@ -9,7 +9,7 @@
     PUT  backups/uploads/ID?offset=N             bytes               upload part of a file, in order
     POST backups/uploads/ID/verify, .../restore, .../volumes         as above
     GET  backups/target                                              show the backup target
-    POST backups/target/set                      {address, secret}   test and store it; also {takeOver}
+    POST backups/target/set                      {address, secret}   test and store it; also {takeOver, lockDays}
     POST backups/target/remove                                       stop using the backup target
 
 Slow operations respond with one JSON object per line: {"step": ...} while they run, then {"result": ...} or {"error":
@@ -40,6 +40,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.cluster_backups import target
 from orchestr8.master.cluster_backups.target_copies import keep_target_copies
+from orchestr8.master.cluster_backups.target_lock import LockKeeper
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.cluster_backups.volume_changes import describe_volume_changes
 from orchestr8.util.clock import Clock
@@ -69,6 +70,7 @@ class BackupHandler:
             nursery.start_soon(self.keeper.run)
             nursery.start_soon(self.owner.run, self._clock)
             nursery.start_soon(keep_target_copies, self.keeper, self.owner, self._clock)
+            nursery.start_soon(LockKeeper(self.keeper, self.owner, self._names, self._clock).run)
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response | StreamResponse:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""

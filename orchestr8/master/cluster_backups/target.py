@@ -20,12 +20,17 @@ from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
 from orchestr8.errors import BadRequest, Conflict, Unavailable
 from orchestr8.master.cluster_backups.target_copies import recovery_digest
+from orchestr8.master.cluster_backups.target_lock import NOT_S3, TURNED_OFF, check_lock_days, set_lock
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
+from orchestr8.master.volume_rules.backup_lock import BackupLock
 from orchestr8.master.volume_rules.backup_target import (
     TARGET_KEY,
+    BackupTarget,
     explain_ownership,
+    read_lock,
     read_ownership,
     read_target,
+    set_again_command,
     target_writes,
 )
 from orchestr8.store.command import PRESENT, Compare, Delete, Txn
@@ -37,12 +42,13 @@ _CHECK_SECONDS = 180.0
 
 
 class TargetParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """``secret`` is looked up in ``namespace`` first, and then in kube-system."""
+    """``secret`` is looked up in ``namespace`` first, and then in kube-system. A ``lock_days`` of 0 is off."""
 
     address: str
     secret: str = ""
     namespace: str = TARGET_KEY.namespace
     take_over: bool = False
+    lock_days: int | None = None
 
 
 def describe_target(keeper: BackupManager) -> dict[str, Any]:
@@ -61,15 +67,19 @@ def describe_target(keeper: BackupManager) -> dict[str, Any]:
         "copies": next(copies, None),
         "isCurrent": is_current,
         "ownership": {"state": ownership, "cause": cause, "remedy": remedy},
+        "lock": _describe_lock(target, read_lock(keeper.store.view())) if target else None,
     }
 
 
 async def set_target(
     keeper: BackupManager, owner: TargetOwner, params: TargetParams, names: NameGenerator, clock: Clock
-) -> dict[str, str]:
+) -> dict[str, Any]:
     """Store the target after a write to it has succeeded. Raises BadRequest, Conflict or Unavailable."""
     params = msgspec.structs.replace(params, address=normalize_address(params.address))
+    check_lock_days(params.address, params.lock_days)
     await keeper.store.read_barrier()
+    present = read_target(keeper.store.view())
+    lock = read_lock(keeper.store.view()) if present and present.address == params.address else None
     secret = _find_secret(keeper.store.view(), params)
     credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
     require_credentials(params.address, credentials, f'add them to the Secret "{params.secret}"')
@@ -77,6 +87,8 @@ async def set_target(
     with trio.move_on_after(_CHECK_SECONDS) as deadline:
         async with open_own_repository(keeper, repository) as (restic, _):
             ownership = await owner.claim(restic, params.address, takes_over=params.take_over)
+            if ownership != FOREIGN:
+                lock, warning = await set_lock(repository, params.lock_days, lock, clock.now())
             if ownership == OWNED:
                 await upload_state(keeper, restic)
     if deadline.cancelled_caught:
@@ -88,9 +100,26 @@ async def set_target(
         )
     is_copied = secret is not None and secret.metadata.namespace != TARGET_KEY.namespace
     view, now = keeper.store.view(), clock.now()
-    writes = target_writes(view, params.address, credentials if is_copied else params.secret, names, now, ownership)
+    keys = credentials if is_copied else params.secret
+    writes = target_writes(view, params.address, keys, names, now, ownership, lock)
     await keeper.store.propose(Txn(names.uid(), (), writes))
-    return {"copiedTo": TARGET_KEY.name if is_copied else "", "ownership": ownership}
+    return {
+        "copiedTo": TARGET_KEY.name if is_copied else "",
+        "ownership": ownership,
+        "lock": _describe_lock(BackupTarget(address=params.address, since=now), lock),
+        "warning": warning,
+    }
+
+
+def _describe_lock(target: BackupTarget, lock: BackupLock | None) -> dict[str, Any]:
+    """``reason`` says why there is no lock. ``lockedUntil`` is null until every existing backup has been locked."""
+    if lock is None:
+        untested = f"an earlier version has set this target. To lock it, run `{set_again_command(target)}`"
+        return {"days": 0, "reason": untested if parse_address(target.address).scheme == "s3" else NOT_S3}
+    if not lock.days:
+        return {"days": 0, "reason": lock.obstacle or TURNED_OFF}
+    times = {"renewedAt": lock.renewed_at, "lockedUntil": lock.locked_until, "weakenedAt": lock.weakened_at}
+    return {"days": lock.days, "keptDays": lock.kept_days, **times, "error": lock.error}
 
 
 async def remove_target(keeper: BackupManager, names: NameGenerator) -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import shlex
+from typing import TypeVar
 
 import msgspec
 
@@ -16,13 +17,16 @@ from orchestr8.backup.ownership import FOREIGN, OWNED, PENDING, Ownership
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import BadRequest, Conflict, Unavailable
+from orchestr8.master.volume_rules.backup_lock import BackupLock
 from orchestr8.store.command import Compare, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
 
+T = TypeVar("T")
+
 TARGET_KEY = Key("ConfigMap", "kube-system", "orchestr8-backup-target")
 TARGET_FIELD = "target.json"
-_OWNERSHIP_FIELD, _OUTAGE_FIELD = "ownership", "outage.json"
+_OWNERSHIP_FIELD, _OUTAGE_FIELD, _LOCK_FIELD = "ownership", "outage.json", "lock.json"
 
 
 class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -45,11 +49,7 @@ class TargetNotOwned(Conflict):
 
 
 def read_target(view: View) -> BackupTarget | None:
-    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
-    try:
-        return msgspec.json.decode(record.data.get(TARGET_FIELD, ""), type=BackupTarget) if record else None
-    except msgspec.DecodeError:
-        return None
+    return _read_field(view, TARGET_FIELD, BackupTarget)
 
 
 def read_ownership(view: View) -> Ownership:
@@ -65,16 +65,29 @@ def ownership_writes(view: View, ownership: Ownership) -> tuple[tuple[Compare, .
 
 
 def read_outage(view: View) -> TargetOutage | None:
-    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
-    text = record.data.get(_OUTAGE_FIELD) if record else None
-    try:
-        return msgspec.json.decode(text, type=TargetOutage) if text else None
-    except msgspec.DecodeError:
-        return None
+    return _read_field(view, _OUTAGE_FIELD, TargetOutage)
 
 
 def outage_writes(view: View, outage: TargetOutage | None) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
     return _field_writes(view, _OUTAGE_FIELD, msgspec.json.encode(outage).decode() if outage else "")
+
+
+def read_lock(view: View) -> BackupLock | None:
+    """Return None without a target, or if an earlier version has set it."""
+    return _read_field(view, _LOCK_FIELD, BackupLock)
+
+
+def lock_writes(view: View, lock: BackupLock) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
+    return _field_writes(view, _LOCK_FIELD, msgspec.json.encode(lock).decode())
+
+
+def _read_field(view: View, name: str, kind: type[T]) -> T | None:
+    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
+    text = record.data.get(name) if record else None
+    try:
+        return msgspec.json.decode(text, type=kind) if text else None
+    except msgspec.DecodeError:
+        return None
 
 
 def _field_writes(view: View, name: str, text: str) -> tuple[tuple[Compare, ...], tuple[Put, ...]]:
@@ -92,12 +105,15 @@ def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tupl
     if ownership == PENDING:
         cause = "backups are paused for about three minutes: this cluster is taking the target over from its last owner"
         return cause, "orchestr8 backup target show  # backups resume by themselves, unless that cluster still runs"
-    option = f" --secret {shlex.quote(target.secret)} -n {TARGET_KEY.namespace}" if target.secret else ""
     return (
         "backups have stopped: another copy of this cluster owns the backup target",
-        f"orchestr8 backup target set {shlex.quote(target.address)}{option} --take-over"
-        "  # this stops the other cluster's backups; in a rehearsal, do nothing",
+        f"{set_again_command(target)} --take-over  # this stops the other cluster's backups; in a rehearsal, do nothing",
     )
+
+
+def set_again_command(target: BackupTarget) -> str:
+    option = f" --secret {shlex.quote(target.secret)} -n {TARGET_KEY.namespace}" if target.secret else ""
+    return f"orchestr8 backup target set {shlex.quote(target.address)}{option}"
 
 
 def target_repository(view: View, path: str) -> Repository:
@@ -124,8 +140,12 @@ def target_writes(
     names: NameGenerator,
     now: dt.datetime,
     ownership: Ownership = OWNED,
+    lock: BackupLock | None = None,
 ) -> tuple[Put, ...]:
-    """Return the writes that store a target. ``secret`` names a Secret in kube-system, or holds keys to store there."""
+    """Return the writes that store a target. ``secret`` names a Secret in kube-system, or holds keys to store there.
+
+    Without ``lock``, the present one is kept.
+    """
     metadata = ObjectMeta(name=TARGET_KEY.name, namespace=TARGET_KEY.namespace)
     objects: list[Object] = []
     if isinstance(secret, dict):
@@ -135,6 +155,8 @@ def target_writes(
     since = before.since if before is not None and before.address == address else now
     target = BackupTarget(address=address, since=since, secret=secret)
     data = {TARGET_FIELD: msgspec.json.encode(target).decode(), _OWNERSHIP_FIELD: ownership}
+    if lock := lock or read_lock(view):
+        data[_LOCK_FIELD] = msgspec.json.encode(lock).decode()
     objects.append(ConfigMap(metadata=metadata, data=data))
     return tuple(put_settings(view, each, names, now) for each in objects)
 

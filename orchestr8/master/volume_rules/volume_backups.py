@@ -15,7 +15,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_outage, read_target
-from orchestr8.master.volume_rules.exposure import is_continuous, saved_until
+from orchestr8.master.volume_rules.exposure import saved_until
 from orchestr8.store.view import View
 from orchestr8.util.clock import LONG_AGO, is_future, past_time
 

@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from orchestr8.api.cluster.upgrade_gate import Feature
+from orchestr8.cli.data.backups.lock import describe_lock, describe_new_lock, parse_lock_period
 from orchestr8.cli.data.backups.operations import run_operation
 from orchestr8.cli.data.volumes.common import claim_path
 from orchestr8.cli.objects.files import read_text
@@ -32,6 +33,7 @@ _PATH = "/orchestr8/v1/backups/target"
     epilog="""\b
 Examples:
   orchestr8 backup target set 's3://bucket/home?endpoint=https://s3.example.org' --secret s3-keys
+  orchestr8 backup target set s3:s3.example.org/bucket/home --secret s3-keys --lock 30d
   orchestr8 backup target set sftp://backup@nas.example.org/srv/home --secret ssh-keys
   orchestr8 backup target set sftp:backup@nas.example.org:home --secret ssh-keys
   orchestr8 backup target set file:///mnt/backups
@@ -47,13 +49,23 @@ def target() -> None:
 @click.option(
     "--take-over", is_flag=True, help="Take the target from another copy of this cluster, whose backups stop."
 )
+@click.option(
+    "--lock",
+    "lock_days",
+    metavar="PERIOD",
+    callback=parse_lock_period,
+    help="Keep everybody from deleting a backup for this long, such as 30d, or off; default: 14d, if the bucket "
+    "supports object lock.",
+)
 @with_cluster
-def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
+def set_(cluster: Cluster, address: str, secret: str, take_over: bool, lock_days: int | None) -> None:
     """Test a target, and back up the cluster and its volumes there.
 
     For S3, the Secret needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, it needs ssh-privatekey and
     known_hosts. A directory needs no Secret, but every host must mount it at the same path. restic's own
     forms of an S3 or SFTP address also work.
+
+    Only an S3 bucket can be locked. A lock cannot be lifted, and pruned data takes up space until it ends.
     """
     from orchestr8.backup.restic.address import normalize_address
 
@@ -62,8 +74,13 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
     if take_over:
         cluster.require_upgraded(Feature.TARGET_TAKEOVER)
         params["takeOver"] = True
+    if lock_days is not None:
+        cluster.require_upgraded(Feature.BACKUP_LOCK)
+        params["lockDays"] = lock_days
     done = run_operation(cluster, f"{_PATH}/set", params)
     echo(f"backup target set to {address}")
+    echo(describe_new_lock(done.get("lock")))
+    printing.print_warnings([done["warning"]] if done.get("warning") else [])
     if done.get("ownership") == "pending":
         echo("Backups start in about three minutes, once the last owner has stopped: orchestr8 backup target show")
     if done["copiedTo"]:
@@ -84,7 +101,7 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool) -> None:
 @output_option
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
-    """Show the target and whether the cluster state is there."""
+    """Show the target, whether the cluster state is there, and whether the backups are locked."""
     response = cluster.api.get(_PATH)
     if output_format:
         printing.show_object(response, output_format)
@@ -102,6 +119,7 @@ def show(cluster: Cluster, output_format: str | None) -> None:
         state = f"copied (checked by {response['master']} {printing.format_age(age.total_seconds())} ago)"
     row = [response["target"]["address"], response["target"]["secret"] or "<none>", state]
     printing.TextTable(["Target", "Secret", "Cluster state"]).show([row])
+    echo(f"\n{describe_lock(response.get('lock'), dt.datetime.now(dt.UTC))}")
     printing.print_warnings([copies["problem"]] if copies and copies["problem"] else [])
     if ownership.get("cause"):
         printing.print_warnings([f"{ownership['cause']}. Next: {ownership['remedy']}"])

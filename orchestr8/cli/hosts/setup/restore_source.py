@@ -21,12 +21,16 @@ from orchestr8.backup import recovery_keys
 from orchestr8.backup.cluster_repository import cluster_repository, require_credentials
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
+from orchestr8.cli.hosts.setup import restore_time
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.options.times import parse_time
 from orchestr8.cli.output import printing
+from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.cluster_backups import recovery
-from orchestr8.master.volume_rules.backup_target import read_target
+from orchestr8.master.cluster_backups.reverted_state import mark_reverted
+from orchestr8.master.volume_rules.backup_target import read_lock, read_target
 from orchestr8.master.volume_rules.unprotected import all_unprotected
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
@@ -39,9 +43,13 @@ _FILES = (*_VARIABLES, addresses.CA_CERTIFICATE, addresses.SSH_KEY, addresses.KN
 class RestoreSource:
     """Provides the archive and adjusts its state. The constructor raises BadRequest if the arguments are unusable."""
 
-    def __init__(self, source: str, keys_path: Path | None, key_text: str | None) -> None:
+    def __init__(self, source: str, keys_path: Path | None, key_text: str | None, at: str | None = None) -> None:
         self._source = source
         self._is_target = addresses.is_address(source)
+        self._is_bucket = source.strip().startswith("s3:")
+        if at is not None and not self._is_bucket:
+            raise BadRequest("--at needs an S3 target: a file, a directory or an SFTP server keeps no old versions")
+        self.at = None if at is None else parse_time(at, dt.datetime.now(dt.UTC))
         self._key_text = key_text
         self._with_volumes = False
         self._credentials: dict[str, str] = {}
@@ -60,7 +68,9 @@ class RestoreSource:
 
     @property
     def label(self) -> str:
-        """Return the target's address or the file's name, which stay the same when the backup is sent to a host."""
+        """Return the target's address and time, or the file's name, which stay the same on another host."""
+        if self.at is not None:
+            return f"{self._source} at {self.at.astimezone(dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
         return self._source if self._is_target else Path(self._source).name
 
     def recovery_keys(self, local_keys: tuple[RecoveryKey, ...] = ()) -> tuple[RecoveryKey, ...]:
@@ -94,14 +104,30 @@ class RestoreSource:
             return
         repository, now = cluster_repository(self._source, self._credentials, keys[0]), dt.datetime.now(dt.UTC)
         with temporary_directory() as directory:
-            file = trio.run(recovery.fetch_newest, repository, keys, directory, now, _warn)
+            if self.at is not None:
+                repository = restore_time.copy_of_past(repository, self.at, directory / "past")
+            try:
+                file = trio.run(recovery.fetch_newest, repository, keys, directory, now, _warn)
+            except Orchestr8Error as error:
+                if advice := self._describe_damage(is_thorough=True):
+                    raise Failure(f"cannot read the cluster state: {error.message}", advice) from error
+                raise
             echo("fetched the cluster state from the target")
+            if self.at is None and (advice := self._describe_damage(is_thorough=False)):
+                _warn(advice)
             yield file
+
+    def _describe_damage(self, *, is_thorough: bool) -> str:
+        if not self._is_bucket:
+            return ""
+        return restore_time.describe_damage(self._source, self._credentials, is_thorough=is_thorough)
 
     def adjust(self, state: State, now: dt.datetime, *, with_volumes: bool, starts: bool) -> None:
         """Prepare the state for lost hosts. A cluster that ``starts`` at once restores its volumes if it can."""
         if self._is_target:
             recovery.adopt_target(state, self._source, self._credentials, NameGenerator(random.SystemRandom()), now)
+        if self.at is not None:
+            restore_time.revert_target(self._source, self._credentials, self.at, read_lock(state.view()))
         self._volumes = list(filter(is_locally_provisioned, state.view().list(PersistentVolume)))
         has_target = read_target(state.view()) is not None
         if with_volumes and not has_target:
@@ -117,6 +143,8 @@ class RestoreSource:
         for each in all_unprotected(state.view()):
             if not each.awaits_backup:
                 _warn(f"not restored: {each.describe_in_cluster()}")
+        if self.at is not None:
+            mark_reverted(state, now)
         recovery.await_hosts(state, now, assume_down=with_volumes or starts)
 
     def print_volume_advice(self) -> None:
@@ -130,8 +158,9 @@ class RestoreSource:
             )
             return
         echo(
-            "\nAs soon as a node is ready, each volume is restored from the target, unless its node still has the "
-            "data.\nWatch:  orchestr8 volume list && orchestr8 status"
+            "\nAs soon as a node is ready, each volume is restored from the target"
+            f"{'' if self.at else ', unless its node still has the data'}.\n"
+            "Watch:  orchestr8 volume list && orchestr8 status"
         )
 
 

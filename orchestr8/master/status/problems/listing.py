@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from orchestr8.master.clones.record import all_copies
 from orchestr8.master.status.problems import (
     applications,
+    backup_target,
     builds,
     cluster,
     dns01,
@@ -64,6 +65,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.failed_jobs,
     replication.replication_problems,
     backups.backup_problems,
+    backup_target.lock_problems,
     unprotected.unprotected_problems,
     layout.layout_problems,
     sources.failing_sources,
