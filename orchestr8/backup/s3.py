@@ -69,9 +69,8 @@ def explaining_errors(address: str) -> Iterator[None]:
         yield
     except S3Error as error:
         status = error.response.status
-        reason = (
-            f"{address}: " + f"the request failed with status {status} {error.code}: {error.message}"[:_REASON_CHARS]
-        )
+        details = f"the request failed with status {status} {error.code}: {error.message}"
+        reason = f"{address}: {details[:_REASON_CHARS]}"
         if status in _TEMPORARY_STATUSES:
             raise TargetFailed(reason) from error
         refusal = RequestRefused(reason)

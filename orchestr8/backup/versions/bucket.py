@@ -149,7 +149,7 @@ class Bucket:
                 with explaining_errors(f"bucket {self._name}"):
                     return request()
             except TargetFailed as error:
-                if isinstance(error, RequestRefused) or not pauses:
+                if isinstance(error, RequestRefused) or isinstance(error.__cause__, TimeoutError) or not pauses:
                     raise
             time.sleep(pauses.pop(0))
 

@@ -70,14 +70,13 @@ class _Pass:
 
     def _walk(self, since: dt.datetime, unlocked_since: dt.datetime) -> Iterator[tuple[Version, dt.datetime]]:
         """Yield the versions to lock, and until when. Meanwhile fill the inventory and remove expired versions."""
+        unlocked_since = max(unlocked_since, self._now - self._keep + _UPLOAD_TIME)  # a lock must end in the future
         for history in self._repository.histories():
             name = history[0].name
             if files.is_backup_file(name) and files.alive_since(history, since):
                 self._entries.add(files.inventory_entry(name))
             if self._locks and (files.is_backup_file(name) or name == INVENTORY):
-                for version, end in files.alive_since(
-                    history, max(unlocked_since, self._now - self._keep + _UPLOAD_TIME)
-                ):
+                for version, end in files.alive_since(history, unlocked_since):
                     self._repository.bucket.check_cancelled()
                     yield version, (end or self._now).replace(microsecond=0) + self._keep
             if self._removes and (files.is_read_by_restic(name) or name in (INVENTORY, LOCK_TEST)):

@@ -109,7 +109,7 @@ class LockKeeper:
                 if duty is not None:
                     nursery.start_soon(self._renew_daily, duty)
                     nursery.start_soon(self._watch_retention, duty)
-                while self._duty() == duty:
+                while self._duty() == duty:  # noqa: ASYNC110 - the store has no event for it
                     await trio.sleep_until(next_tick(_POLL_SECONDS))
                 nursery.cancel_scope.cancel()
 

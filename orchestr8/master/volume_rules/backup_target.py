@@ -107,7 +107,8 @@ def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tupl
         return cause, "orchestr8 backup target show  # backups resume by themselves, unless that cluster still runs"
     return (
         "backups have stopped: another copy of this cluster owns the backup target",
-        f"{set_again_command(target)} --take-over  # this stops the other cluster's backups; in a rehearsal, do nothing",
+        f"{set_again_command(target)} --take-over"
+        "  # this stops the other cluster's backups; in a rehearsal, do nothing",
     )
 
 
