@@ -32,29 +32,24 @@ class CannotLock(BadRequest):
     """The bucket or its keys do not allow a lock. The message says why, and what would."""
 
 
-def enable_lock(bucket: Bucket, days: int, *, is_requested: bool, has_consent: bool) -> None:
-    """Have new objects locked for ``days``. Raises CannotLock or TargetFailed, with the bucket's settings unchanged.
-
-    A longer default retention is shortened only if this period ``is_requested``, and never in a shared bucket.
-    """
+def enable_lock(bucket: Bucket, days: int, *, has_consent: bool) -> None:
+    """Have new objects locked for at least ``days``. Raises CannotLock or TargetFailed, with the settings unchanged."""
     try:
         before = bucket.default_retention()
         if before is None:
             raise CannotLock(_explain_missing_support(bucket))
-        present_days = compliance_days(before)
-        is_too_short = present_days < days
+        is_too_short = compliance_days(before) < days
         if is_too_short and not has_consent and bucket.is_shared():
             raise CannotLock(
                 "the bucket may hold other data, whose new objects would be locked too. Use a bucket of its own, or "
                 "pass --lock to accept that"
             )
-        changes = is_too_short or (present_days > days and is_requested and not bucket.is_shared())
-        if changes:
+        if is_too_short:
             set_default_days(bucket, days)
         try:
             _verify(bucket, days)
         except (CannotLock, TargetFailed):
-            if changes:
+            if is_too_short:
                 with contextlib.suppress(TargetFailed):
                     bucket.set_default_retention(before)
             raise
@@ -62,19 +57,21 @@ def enable_lock(bucket: Bucket, days: int, *, is_requested: bool, has_consent: b
         raise CannotLock(f"{refusal.message.rstrip('.')}. {_PERMISSIONS}") from refusal
 
 
-def disable_lock(bucket: Bucket, days: int) -> bool:
-    """Remove the default retention of ``days``, unless others may rely on it. Return whether the bucket has none."""
+def shorten_lock(bucket: Bucket, from_days: int, to_days: int) -> bool:
+    """Shorten our default retention, or remove it for 0 days, unless others may rely on it. Return whether it is so."""
     present = bucket.default_retention()
-    if present is None or present.mode is None:
+    if present is None or compliance_days(present) <= to_days:
         return True
-    if compliance_days(present) != days or bucket.is_shared():
+    if compliance_days(present) != from_days or bucket.is_shared():
         return False
-    bucket.set_default_retention(ObjectLockConfig(None, None, None))
+    set_default_days(bucket, to_days)
     return True
 
 
 def set_default_days(bucket: Bucket, days: int) -> None:
-    bucket.set_default_retention(ObjectLockConfig(COMPLIANCE, days, DAYS))
+    bucket.set_default_retention(
+        ObjectLockConfig(COMPLIANCE, days, DAYS) if days else ObjectLockConfig(None, None, None)
+    )
 
 
 def supports_lock(bucket: Bucket) -> bool:

@@ -20,7 +20,7 @@ from orchestr8.backup.versions.history import INVENTORY, LOCK_TEST, Inventory, V
 _UPLOAD_TIME = dt.timedelta(hours=1)  # a version is dated from the start of its upload, but listed only at the end
 _THREADS = 4
 _BATCH = 1_000
-_FAILURES_MAX = 10
+_FAILURES_MAX = _SAMPLES = 10
 
 
 def renew(bucket: Bucket, keep: dt.timedelta, *, locks: bool, since: dt.datetime, previous: dt.datetime | None) -> str:
@@ -91,7 +91,8 @@ class _Pass:
             kept = self._repository.remove([each for each in batch if not each.is_marker])
             names = {each.name for each in kept}
             self._repository.remove([each for each in batch if each.is_marker and each.name not in names])
-            if kept and self._locks and (self._repository.locked_until(kept[0]) or self._now) < self._now:
-                self.leak = f"the server refuses to delete an expired version of {self._repository.path}/{kept[0].name}"
+            for version in kept[:_SAMPLES] if self._locks and not self.leak else ():  # a longer lock is no fault
+                if (self._repository.locked_until(version) or self._now) <= self._now:
+                    self.leak = f"the server refuses to delete an expired version in {self._repository.path}"
         except RequestRefused as refusal:
             self.leak = refusal.message

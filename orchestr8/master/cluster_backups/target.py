@@ -20,7 +20,13 @@ from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
 from orchestr8.errors import BadRequest, Conflict, Unavailable
 from orchestr8.master.cluster_backups.target_copies import recovery_digest
-from orchestr8.master.cluster_backups.target_lock import NOT_S3, TURNED_OFF, check_lock_days, set_lock
+from orchestr8.master.cluster_backups.target_lock import (
+    NOT_S3,
+    TURNED_OFF,
+    check_lock_days,
+    set_lock,
+    shorten_retention,
+)
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.volume_rules.backup_lock import BackupLock
 from orchestr8.master.volume_rules.backup_target import (
@@ -79,7 +85,7 @@ async def set_target(
     check_lock_days(params.address, params.lock_days)
     await keeper.store.read_barrier()
     present = read_target(keeper.store.view())
-    lock = read_lock(keeper.store.view()) if present and present.address == params.address else None
+    before = read_lock(keeper.store.view()) if present and present.address == params.address else None
     secret = _find_secret(keeper.store.view(), params)
     credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
     require_credentials(params.address, credentials, f'add them to the Secret "{params.secret}"')
@@ -88,7 +94,7 @@ async def set_target(
         async with open_own_repository(keeper, repository) as (restic, _):
             ownership = await owner.claim(restic, params.address, takes_over=params.take_over)
             if ownership != FOREIGN:
-                lock, warning = await set_lock(repository, params.lock_days, lock, clock.now())
+                lock = await set_lock(repository, params.lock_days, before, clock.now())
             if ownership == OWNED:
                 await upload_state(keeper, restic)
     if deadline.cancelled_caught:
@@ -107,7 +113,7 @@ async def set_target(
         "copiedTo": TARGET_KEY.name if is_copied else "",
         "ownership": ownership,
         "lock": _describe_lock(BackupTarget(address=params.address, since=now), lock),
-        "warning": warning,
+        "warning": await shorten_retention(repository, before, lock),
     }
 
 

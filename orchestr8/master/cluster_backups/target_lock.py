@@ -54,40 +54,51 @@ def check_lock_days(address: str, days: int | None) -> None:
         raise BadRequest(f"--lock: {NOT_S3}")
 
 
-async def set_lock(
-    repository: Repository, days: int | None, before: BackupLock | None, now: dt.datetime
-) -> tuple[BackupLock, str]:
-    """Configure and test the bucket, and return its lock and a warning or "". Raises BadRequest or TargetFailed.
+async def set_lock(repository: Repository, days: int | None, before: BackupLock | None, now: dt.datetime) -> BackupLock:
+    """Configure and test the bucket, and return its lock. Raises BadRequest.
 
     Without ``days``, a target keeps the choice from ``before``, and otherwise gets the default if it can be locked.
     """
     if parse_address(repository.address).scheme != "s3":
-        return BackupLock(days=0, set_at=now, since=now, obstacle=NOT_S3), ""
+        return BackupLock(days=0, set_at=now, since=now, obstacle=NOT_S3)
     before = None if before is None or before.obstacle else before
     return await _with_bucket(repository, functools.partial(_configure, days=days, before=before, now=now))
 
 
-def _configure(bucket: Bucket, days: int | None, before: BackupLock | None, now: dt.datetime) -> tuple[BackupLock, str]:
-    from orchestr8.backup.versions.lock import CannotLock, disable_lock, enable_lock, supports_lock
+def _configure(bucket: Bucket, days: int | None, before: BackupLock | None, now: dt.datetime) -> BackupLock:
+    from orchestr8.backup.versions.lock import CannotLock, enable_lock, supports_lock
 
+    is_required = days is not None or before is not None
     lock = BackupLock(days=days if days is not None else before.days if before else DEFAULT_DAYS, set_at=now, since=now)
     if before is not None and before.days == lock.days:
         lock = msgspec.structs.replace(lock, since=before.since, renewed_at=before.renewed_at)
-    was_locked = before is not None and before.days > 0
-    if not lock.days:
-        if before is not None and was_locked and not disable_lock(bucket, before.kept_days):
-            return lock, "the bucket keeps its default retention, which other data may rely on"
-        if before is None and not supports_lock(bucket):
-            return msgspec.structs.replace(lock, obstacle=TURNED_OFF), ""
-        return lock, ""
+    if not lock.days:  # a bucket with object lock still needs its old versions removed
+        return lock if before or supports_lock(bucket) else msgspec.structs.replace(lock, obstacle=TURNED_OFF)
     try:
-        enable_lock(bucket, lock.kept_days, is_requested=days is not None, has_consent=days is not None or was_locked)
+        enable_lock(bucket, lock.kept_days, has_consent=is_required)
     except (CannotLock, TargetFailed) as error:
-        if days is not None or was_locked:
+        if is_required:
             reason = f"cannot lock the backups: {error.message}. To back up without a lock, pass --lock off"
             raise BadRequest(reason) from error
-        return BackupLock(days=0, set_at=now, since=now, obstacle=error.message[: 2 * _ERROR_CHARS]), ""
-    return lock, ""
+        return msgspec.structs.replace(lock, days=0, obstacle=error.message)
+    return lock
+
+
+async def shorten_retention(repository: Repository, before: BackupLock | None, lock: BackupLock) -> str:
+    """Return a warning or "". Call this after storing the lock, or the leader would take it for an intruder's work."""
+    if before is None or lock.days >= before.days:
+        return ""
+
+    def shorten(bucket: Bucket) -> bool:
+        from orchestr8.backup.versions.lock import shorten_lock
+
+        return shorten_lock(bucket, before.kept_days, lock.kept_days if lock.days else 0)
+
+    try:
+        reason = "" if await _with_bucket(repository, shorten) else "other data may rely on it"
+    except TargetFailed as error:
+        reason = error.message
+    return reason and f"the bucket keeps its default retention, which you can change at its provider: {reason}"
 
 
 class _Duty(NamedTuple):
