@@ -49,7 +49,8 @@ NO_COMMAND = {
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """
         NotificationsFail BackupNotCopied ImageNotChecked ProxyRefusedConfiguration PublicNodeUnreachable
-        DNSChallengeFailed ChallengeRecordNotRemoved ImageNotBackedUp ArchiveDelayed BackupTargetUnreachable""",
+        DNSChallengeFailed ChallengeRecordNotRemoved ImageNotBackedUp ArchiveDelayed BackupTargetUnreachable
+        BackupVersionsNotRemoved""",
     "the fix depends on an error or setting of the host, which the cause quotes": """
         ContainerCreating FailedCreatePodSandBox ImageInspectError NetworkUnavailable NetworkNotPrepared
         AddressesOverlap PodRangesScarce EncryptionImpossible ProxyCannotSignal MastersDisagree BackupsOff
