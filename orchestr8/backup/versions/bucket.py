@@ -60,7 +60,7 @@ class Bucket:
             tls = ssl.create_default_context(cadata=authority) if endpoint.scheme == "https" else None
             self._client = create_client(endpoint, target.region, secret, tls=tls, response_bytes=_RESPONSE_BYTES)
         if target.bucket_lookup == "dns":
-            self._client.enable_virtual_style_endpoint()
+            self._client.enable_virtual_style_endpoint()  # type: ignore[no-untyped-call]
 
     def now(self) -> dt.datetime:
         """Return the server's time, which dates the versions and ends the locks."""
