@@ -50,7 +50,7 @@ def writing(cluster, kind, name, *volumes):
 
 
 @pytest.fixture
-def applications(tmp_path, inline_threads, autojump_clock, monkeypatch):
+def applications(tmp_path, inline_threads, monkeypatch):
     """Run a shop with a database, a Deployment with two claims and a StatefulSet, all on w1, and back them up."""
     engine = ENGINES["postgres"]._replace(probe=("true",), start="trap 'exit 0' TERM; echo row >> /data/log; serve")
     monkeypatch.setitem(ENGINES, "postgres", engine)
@@ -115,7 +115,7 @@ def taints(cluster):
 
 
 @fixes("VolumeNodeDown")
-async def test_one_command_restores_the_host_and_its_newer_data_goes_to_the_trash(applications):
+async def test_one_command_restores_the_host_and_its_newer_data_goes_to_the_trash(applications, autojump_clock):
     async with applications(workers=3) as cluster:
         saved = contents(cluster)
         await write_more(cluster, "shop")
@@ -155,7 +155,7 @@ async def test_one_command_restores_the_host_and_its_newer_data_goes_to_the_tras
         assert "w1" not in ready_pods(cluster).values() and not taints(cluster)
 
 
-async def test_claims_that_cannot_be_restored_keep_only_their_own_applications_down(applications):
+async def test_claims_that_cannot_be_restored_keep_only_their_own_applications_down(applications, autojump_clock):
     async with applications() as cluster:
         await cluster.apply(
             claim("cache")
@@ -184,7 +184,7 @@ async def test_claims_that_cannot_be_restored_keep_only_their_own_applications_d
         assert len(ready_pods(cluster)) == 4 and cluster.storage.lines(FILES) == shop
 
 
-async def test_workload_that_does_not_start_fails_the_command(applications):
+async def test_workload_that_does_not_start_fails_the_command(applications, autojump_clock):
     async with applications() as cluster:
         await lose(cluster)
         cluster.push("registry.test/forge:1", "echo no licence; exit 3")
@@ -192,7 +192,7 @@ async def test_workload_that_does_not_start_fails_the_command(applications):
 
 
 @pytest.mark.parametrize("step", [2, 3, 5, 9, 14, 22, 30, 38, 46])
-async def test_restore_survives_its_leader(applications, step):
+async def test_restore_survives_its_leader(applications, autojump_clock, step):
     async with applications(masters=3) as cluster:
         saved = contents(cluster)
         await lose(cluster)
@@ -204,7 +204,7 @@ async def test_restore_survives_its_leader(applications, step):
 
 
 @pytest.mark.parametrize("event", ["return", "cancel"])
-async def test_restore_is_interrupted(applications, event):
+async def test_restore_is_interrupted(applications, autojump_clock, event):
     async with applications() as cluster:
         saved = contents(cluster)
         await lose(cluster)
@@ -229,7 +229,7 @@ async def test_restore_is_interrupted(applications, event):
         assert {name: lines[:-1] for name, lines in contents(cluster).items()} == saved
 
 
-async def test_volume_restore_does_not_wait_for_a_pod_that_needs_another_claim(applications):
+async def test_volume_restore_does_not_wait_for_a_pod_that_needs_another_claim(applications, autojump_clock):
     async with applications() as cluster:
         await lose(cluster)
         started_at = trio.current_time()
@@ -254,7 +254,7 @@ GAP = rf"The data of claim {FILES} is \S+ older than that of claim {ROWS}"
 
 
 @pytest.mark.parametrize("database_node", ["w1", "w2"])
-async def test_node_restore_takes_an_application_to_one_instant(applications, database_node):
+async def test_node_restore_takes_an_application_to_one_instant(applications, autojump_clock, database_node):
     async with applications() as cluster:
         if database_node != "w1":
             await cluster.run(f"volume move {ROWS} --to {database_node} --stop-pods")
@@ -270,7 +270,7 @@ async def test_node_restore_takes_an_application_to_one_instant(applications, da
 
 
 @pytest.mark.parametrize("command", [f"volume restore {FILES} --from latest", "database restore db --from {backup}"])
-async def test_restore_of_one_part_states_the_gap_and_can_take_the_other_too(applications, command):
+async def test_restore_of_one_part_states_the_gap_and_can_take_the_other_too(applications, autojump_clock, command):
     async with applications() as cluster:
         agreeing = await make_database_newer(cluster)
         command = command.format(backup=cluster.storage.backups[volume_repository("default", ROWS)][-2][0].id)
