@@ -60,6 +60,7 @@ class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", o
     """The WAL archive of a PostgreSQL volume. It changes only with a problem, a restart or a backup.
 
     A new ``epoch`` needs a backup from after ``base_due_at``. ``ranges`` could be restored at the last backup.
+    ``idle_head`` is the upload that was the newest then, until another follows.
     """
 
     epoch: str = ""
@@ -68,6 +69,7 @@ class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", o
     late_since: dt.datetime | None = None
     error: str = ""
     lost_at: dt.datetime | None = None
+    idle_head: str = ""
 
 
 class BackupCost(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

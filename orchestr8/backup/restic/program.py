@@ -24,6 +24,7 @@ from orchestr8.util.async_programs import run_program
 from orchestr8.util.file_systems import fit_to_disk
 from orchestr8.util.trees import list_tree, remove_tree, temporary_directory
 
+KEY_HINT = "0000"  # see quick_key.py
 _VERSION_MIN = (0, 18)  # older versions report a file that is deleted during a backup as an error
 _VERSION_SECONDS = 30.0
 _CACHE_BYTES_MAX, _CACHE_DISK_PERCENT = 1 << 30, 2
@@ -107,6 +108,7 @@ def prepare_invocation(program: str, repository: Repository, work_directory: Pat
             "GOMEMLIMIT": "512MiB",
             "RESTIC_REPOSITORY": target.restic_location(repository.path),
             "RESTIC_PASSWORD": repository.password,
+            "RESTIC_KEY_HINT": KEY_HINT,
             "RESTIC_CACHE_DIR": str(work_directory.absolute() / "cache"),
             "RESTIC_PROGRESS_FPS": "1",
             # Each btrfs snapshot has a new device ID, with which restic would store every directory again.
@@ -140,7 +142,13 @@ def _backend_options(target: TargetAddress, credentials: dict[str, str], private
         if shutil.which("ssh") is None:
             command = install_command("openssh-client")
             raise ResticFailed(f"an SFTP target needs ssh, which is not installed: run `{command}`")
-        files = (f"IdentityFile={write(keys.SSH_KEY)}", f"UserKnownHostsFile={write(keys.KNOWN_HOSTS)}")
-        arguments = shlex.join(("-F", "/dev/null", *(f"-o{each}" for each in (*_SSH_OPTIONS, *files))))
-        return ["--option", f"sftp.args={arguments}"]
+        write(keys.SSH_KEY)
+        write(keys.KNOWN_HOSTS)
+        return ["--option", f"sftp.args={shlex.join(ssh_options(private))}"]
     return []
+
+
+def ssh_options(private: Path) -> list[str]:
+    """``private`` is the invocation's directory, which has the key files."""
+    files = (f"IdentityFile={private / keys.SSH_KEY}", f"UserKnownHostsFile={private / keys.KNOWN_HOSTS}")
+    return ["-F", "/dev/null", *(f"-o{each}" for each in (*_SSH_OPTIONS, *files))]

@@ -32,9 +32,12 @@ from orchestr8.backup.restic.output import (
     parse_message,
 )
 from orchestr8.backup.restic.process import run_restic
-from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
+from orchestr8.backup.restic.program import KEY_HINT, Invocation, find_restic, prepare_invocation
+from orchestr8.backup.restic.quick_key import build_key_file, upload_key_file
 from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, PendingBackup, backup_arguments, save_note
 from orchestr8.backup.restic.snapshots import Snapshot, complete_backups, expired_snapshots
+from orchestr8.errors import Orchestr8Error
+from orchestr8.logs import get_logger
 from orchestr8.util.async_programs import open_confined_view
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
 from orchestr8.util.descriptors import closing_fd
@@ -76,7 +79,7 @@ async def open_restic(repository: Repository, work_directory: Path) -> AsyncIter
     with contextlib.ExitStack() as stack:
         with _os_failures():
             invocation = stack.enter_context(prepare_invocation(program, repository, work_directory))
-        yield Restic(invocation)
+        yield Restic(invocation, repository)
 
 
 @contextlib.contextmanager
@@ -90,8 +93,9 @@ def _os_failures() -> Iterator[None]:
 class Restic:
     """One repository. Create it with ``open_restic``."""
 
-    def __init__(self, invocation: Invocation) -> None:
+    def __init__(self, invocation: Invocation, repository: Repository) -> None:
         self._invocation = invocation
+        self._repository = repository
         self._run = functools.partial(run_restic, invocation)
         self._earlier: list[Snapshot] | None = None
         self.private_directory = Path(invocation.environment["TMPDIR"])
@@ -101,7 +105,7 @@ class Restic:
         try:
             await self._read("cat", "config")
         except RepositoryMissing:
-            await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+            await self._create()
 
     async def back_up(
         self,
@@ -268,6 +272,8 @@ class Restic:
     async def forget(self, ids: Sequence[str]) -> None:
         arguments = ["forget", "--prune", *ids[:_FORGET_MAX]] if ids else ["prune"]
         await self._past_stale_locks(functools.partial(self._run, arguments))
+        if not any(each.startswith(KEY_HINT) for each in (await self._read("list", "keys")).text.decode().split()):
+            await self._add_quick_key()
 
     async def check(self, *, read_data: bool = False, with_cache: bool = False) -> None:
         """Check that the repository's index and packs hold everything that its snapshots refer to."""
@@ -303,11 +309,24 @@ class Restic:
         await self._run([*arguments, "--no-lock"], on_line=printed.add, timeout_seconds=_QUICK_SECONDS)
         return printed
 
+    async def _create(self) -> None:
+        await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+        await self._add_quick_key()
+
+    async def _add_quick_key(self) -> None:
+        """The repository works without it, and the next prune tries again."""
+        try:
+            master_key = msgspec.json.encode((await self._read("cat", "masterkey")).decode(dict))
+            content = await trio.to_thread.run_sync(build_key_file, self._repository.password, master_key)
+            await upload_key_file(self._repository, content, self.private_directory)
+        except (Orchestr8Error, OSError) as error:
+            get_logger().warning("cannot add a key to a repository", repository=self._repository.path, why=str(error))
+
     async def _creating_repository(self, attempt: Callable[[], Awaitable[T]]) -> T:
         try:
             return await self._past_stale_locks(attempt)
         except RepositoryMissing:
-            await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+            await self._create()
             return await attempt()
 
     async def _past_stale_locks(self, attempt: Callable[[], Awaitable[T]]) -> T:

@@ -37,6 +37,14 @@ def is_continuous(view: View, volume: PersistentVolume, claim: PersistentVolumeC
     return not describe_missing_upgrade(Feature.CONTINUOUS_BACKUPS, node_versions([_node_of(view, volume)]))
 
 
+def has_idle_archive(status: VolumeBackupStatus, claim: PersistentVolumeClaim) -> bool:
+    """Return whether a database has written nothing since shortly after its last backup, so that it needs no other."""
+    archive, last = status.archive, status.last
+    if archive is None or last is None or COMMAND in claim.metadata.annotations:
+        return False
+    return bool(archive.idle_head and archive.ranges) and not archive.late_since and _continues(archive, last.at)
+
+
 def saved_until(
     view: View, volume: PersistentVolume, claim: PersistentVolumeClaim, status: VolumeBackupStatus, now: dt.datetime
 ) -> dt.datetime | None:
@@ -58,14 +66,14 @@ def _archived_until(archive: ArchiveStatus, base_at: dt.datetime, heard_at: dt.d
     if not archive.ranges:
         return []
     end = archive.ranges[-1][1]
-    # After these events, newer WAL is of no use until the next backup.
-    if (
-        heard_at is None
-        or not archive.epoch
-        or any(at and at > base_at for at in (archive.base_due_at, archive.lost_at))
-    ):
+    if heard_at is None or not _continues(archive, base_at):
         return [end]
     return [end, min(heard_at - _ARCHIVE_LAG, archive.late_since or heard_at)]
+
+
+def _continues(archive: ArchiveStatus, base_at: dt.datetime) -> bool:
+    """After a restart or a gap, newer WAL is of no use until the next backup."""
+    return bool(archive.epoch) and not any(at and at > base_at for at in (archive.base_due_at, archive.lost_at))
 
 
 def _last_heard(view: View, volume: PersistentVolume, now: dt.datetime) -> dt.datetime | None:

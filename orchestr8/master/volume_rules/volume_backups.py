@@ -22,7 +22,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_outage, read_target
-from orchestr8.master.volume_rules.exposure import saved_until
+from orchestr8.master.volume_rules.exposure import has_idle_archive, is_continuous, saved_until
 from orchestr8.store.view import View
 from orchestr8.util.clock import LONG_AGO, is_future, past_time
 
@@ -74,7 +74,9 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         state = MISSING if abs(now - since) > _OVERDUE_AFTER else PENDING
     elif read_outage(view) is not None:
         state = UNREACHABLE
-    elif is_future(status.last.at, now) or now - _expected_by(claim, status.last, until, interval) > _OVERDUE_AFTER:
+    elif (
+        is_future(status.last.at, now) or now - _expected_by(claim, until or status.last.at, interval) > _OVERDUE_AFTER
+    ):
         state = OLD
     elif status.verified is not None and status.verified.error:
         state, error = UNVERIFIED, status.verified.error
@@ -120,7 +122,8 @@ def next_backup_at(
     if last is not None and base_due_at is not None and last.at < base_due_at <= now:
         return base_due_at
     is_watched = is_continuous(view, volume, claim)
-    if last is not None and is_watched:  # only in case its group keeps failing for a reason that no volume records
+    if last is not None and (is_watched or has_idle_archive(status_in(target, volume), claim)):
+        # This becomes due only if changes stay unsaved for a reason that no volume records.
         until = saved_until(view, volume, claim, status_in(target, volume), now)
         return past_time(until, now) + _DAY
     since = past_time(last.at if last else volume.metadata.creation_timestamp or target.since, now)
@@ -141,10 +144,8 @@ def _has_ready_pod(view: View, claim: PersistentVolumeClaim) -> bool:
     )
 
 
-def _expected_by(
-    claim: PersistentVolumeClaim, last: CompletedBackup, until: dt.datetime | None, interval: dt.timedelta | None
-) -> dt.datetime:
-    if until is not None and interval is not None:
-        return until + interval
+def _expected_by(claim: PersistentVolumeClaim, since: dt.datetime, interval: dt.timedelta | None) -> dt.datetime:
+    if interval is not None:
+        return since + interval
     schedule = read_schedule(claim.metadata.annotations)
-    return (schedule.after(last.at, dt.UTC) if schedule else None) or last.at + _DAY
+    return (schedule.after(since, dt.UTC) if schedule else None) or since + _DAY

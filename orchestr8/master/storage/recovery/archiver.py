@@ -71,7 +71,7 @@ class _Archiver:
             heads.add(state.head)
             if is_ready and state.head and (reviewed != self._status().last or len(heads) > _REVIEW_UPLOADS):
                 heads, reviewed = set(), self._status().last
-                await self._review()
+                await self._review(state.head)
             urgent = _STOPPING_UPLOADS if is_ready else urgent - 1
             is_stopping = urgent > 0 and not is_ready and all(pod.metadata.deletion_timestamp for pod in pods)
             with trio.move_on_at(
@@ -103,12 +103,14 @@ class _Archiver:
         now = self._deps.clock.now()
         until = state.behind_since or started
         changes: dict[str, Any] = {"late_since": old.late_since or until if now - until > _LATE else None, "error": ""}
+        if state.head != old.idle_head and (is_ready or state.head):
+            changes["idle_head"] = ""
         if is_ready and state.epoch != old.epoch:
             changes |= {"epoch": state.epoch, "base_due_at": now if state.epoch else None}
         await self._update(**changes, lost_at=now if state.has_lost_wal else old.lost_at)
         return state
 
-    async def _review(self) -> None:
+    async def _review(self, head: str) -> None:
         """Store the restorable ranges, and remove expired uploads."""
         deps = self._deps
         claim = self._claim
@@ -117,7 +119,7 @@ class _Archiver:
         history = await read_history(
             deps, None, claim.namespace, related_claims(claim.name) if is_new else [claim.name]
         )
-        await self._update(ranges=tuple(history.ranges()[-_RANGES_MAX:]))
+        await self._update(ranges=tuple(history.ranges()[-_RANGES_MAX:]), idle_head=head)
         is_busy = storage.BUSY in lock_steps.current_volume(deps.store.view(), self._volume).metadata.annotations
         if not is_busy and (expired := history.archives[0].expired_uploads(deps.clock.settled_now())):
             request = restic_rpc.WalPruneRequest(
