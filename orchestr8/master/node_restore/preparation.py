@@ -21,7 +21,7 @@ from orchestr8.master.node_restore.plan import (
 )
 from orchestr8.master.storage.health.availability import is_on_lost_node
 from orchestr8.master.storage.recovery.history import read_pasts
-from orchestr8.master.storage.recovery.instants import ClaimPast, DataSpan, choose_same_instant
+from orchestr8.master.storage.recovery.instants import ClaimPast, choose_same_instant, span_at
 from orchestr8.master.storage.recovery.points import RecoveryPoint
 from orchestr8.master.storage.transfer.sources import LATEST, present_volume
 from orchestr8.store.view import View
@@ -84,4 +84,4 @@ def _with_point(claim: PlannedClaim, past: ClaimPast, point: RecoveryPoint, at: 
         is_bare = point.backup.replay is None  # a backup's time is rounded down
         source = RestoreParameters(LATEST, at=point.at + dt.timedelta(seconds=1) if is_bare else point.at)
     parameters = replace(claim.parameters, source=source.source, at=source.at)
-    return replace(claim, parameters=parameters, span=DataSpan(claim.name, point.at, max(at, point.at)))
+    return replace(claim, parameters=parameters, span=span_at(past, point, at))

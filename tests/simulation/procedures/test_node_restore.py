@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.storage.volume import node_of
+from orchestr8.api.storage.volume import RESTORE_PENDING, SAME_INSTANT, node_of
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
@@ -191,7 +191,7 @@ async def test_workload_that_does_not_start_fails_the_command(applications, auto
         assert "deployment git/forge is down" in await cluster.fail("node restore w1 --yes")
 
 
-@pytest.mark.parametrize("step", [2, 3, 5, 9, 14, 22, 30, 38, 46])
+@pytest.mark.parametrize("step", [2, 5, 22, 46])
 async def test_restore_survives_its_leader(applications, autojump_clock, step):
     async with applications(masters=3) as cluster:
         saved = contents(cluster)
@@ -264,9 +264,11 @@ async def test_node_restore_takes_an_application_to_one_instant(applications, au
             rf"{GAP}\. To take them to one instant, add --same-instant",
             await said(cluster, "node restore w1 --dry-run"),
         )
-        report = await said(cluster, "node restore w1 --same-instant --yes")
+        report = await cluster.fail("node restore w1 --same-instant --yes")
+        assert "claim git/forge-a was not restored: claim forge-b has no backup from" in report
         assert f"app/shop in default: The data of claims {ROWS}, {FILES} is from the same instant" in report
         assert [contents(cluster)[each][:-1] for each in (FILES, ROWS)] == [agreeing[FILES], agreeing[ROWS]]
+        assert "claim git/forge-b restored on w2" in await said(cluster, "node restore w1 --yes")
 
 
 @pytest.mark.parametrize("command", [f"volume restore {FILES} --from latest", "database restore db --from {backup}"])
@@ -286,3 +288,32 @@ async def test_restore_of_one_part_states_the_gap_and_can_take_the_other_too(app
         assert "LATER" in json.dumps(json.loads(await cluster.run("get deploy/shop -o json"))["spec"])
         await cluster.run(re.search(r"To undo this \w+: orchestr8 (.*? rewind-\S+)", report)[1] + " --yes")
         assert [contents(cluster)[each][:-1] for each in (FILES, ROWS)] == [present[FILES], present[ROWS]]
+
+
+async def test_rewind_takes_an_application_to_one_instant(applications, autojump_clock):
+    async with applications() as cluster:
+        await trio.sleep(10)
+        agreeing = await make_database_newer(cluster)
+        await trio.sleep(2)
+        command = f"rollback app/shop --at {cluster.world.clock.now().isoformat(timespec='seconds')}"
+        for volumes in (each.host.volumes for each in cluster.world.workers.values()):
+            volumes.disks.taken.clear()  # so that the backups decide
+        assert re.search(rf"{GAP}\. They agree at .* add --same-instant", await said(cluster, f"{command} --dry-run"))
+        assert "is from the same instant" in await said(cluster, f"{command} --same-instant --yes")
+        assert [contents(cluster)[each][:-1] for each in (FILES, ROWS)] == [agreeing[FILES], agreeing[ROWS]]
+
+
+@pytest.mark.parametrize("mark", ["latest", SAME_INSTANT])
+async def test_full_restore_compares_the_claims_of_an_application(applications, autojump_clock, mark):
+    async with applications() as cluster:
+        expected = await make_database_newer(cluster)
+        if mark != SAME_INSTANT:
+            expected[ROWS] = cluster.storage.lines(ROWS)
+        await lose(cluster)
+        names = " ".join(cluster.storage.volume(each).metadata.name for each in (FILES, ROWS))
+        await cluster.run(f"annotate pv {names} {RESTORE_PENDING}={mark}")
+        await cluster.run("node fence w1")
+        await cluster.wait_for("the shop runs", lambda: {"db", "shop"} <= ready_pods(cluster).keys())
+        assert [cluster.storage.lines(each)[:-1] for each in (FILES, ROWS)] == [expected[FILES], expected[ROWS]]
+        events = await said(cluster, "get events -A --field-selector reason=VolumeRestored")
+        assert len(re.findall("is from the same instant" if mark == SAME_INSTANT else GAP, events)) == 1

@@ -111,6 +111,16 @@ def choose_same_instant(pasts: Collection[ClaimPast], now: dt.datetime) -> tuple
         at = min(limits)
 
 
+def span_at(past: ClaimPast, point: RecoveryPoint, at: dt.datetime) -> DataSpan:
+    """Return the span of the data that was chosen for an instant.
+
+    A backup stands for the time until the next one only if that one was the response to a change.
+    """
+    following = next((each for each in past.archive.backups if each.at > at), None)
+    is_current = past.newest.at <= at or (following is not None and following.is_continuous)
+    return span_of(point.claim, point.at, at if is_current else None)
+
+
 def point_at(past: ClaimPast, at: dt.datetime, now: dt.datetime) -> RecoveryPoint:
     """Return the claim's newest data from no later than this time. Raises Conflict if there is none."""
     archive = past.archive

@@ -27,10 +27,11 @@ from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.recovery.history import read_pasts
 from orchestr8.master.storage.recovery.instants import (
     ClaimPast,
-    DataSpan,
     choose_same_instant,
     describe_agreement,
     group_of,
+    point_at,
+    span_at,
 )
 from orchestr8.master.storage.transfer.sources import LATEST, present_volume
 from orchestr8.store.view import View
@@ -67,7 +68,7 @@ async def compare_with_application(deps: FeatureDeps, namespace: str, claim: str
         mark = at.isoformat() if at else LATEST
         await propose_steps(deps, lambda view: _mark_step(view, [*pending.values()], mark))
     if at is not None:
-        spans = [DataSpan(each.claim, at, at) for each in spans]
+        spans = [span_at(each, point_at(each, at, deps.clock.now()), at) for each in pasts]
     return describe_agreement(spans)
 
 
