@@ -104,7 +104,7 @@ def test_expanded_parts_of_a_problem_stay_expanded_after_another_crash(cluster, 
 
 
 def test_dead_host_is_one_card_with_its_applications_and_the_restore_command(cluster, visit):
-    restore = "orchestr8 volume restore db-data -n shop --from latest --to m2  # or bring node m1 back"
+    restore = "orchestr8 node restore m1  # or bring node m1 back"
     power = "check the power and network of m1: pings get no reply"
 
     def listed(hurts, reason, cause, remedy, caused_by, *affects):

@@ -88,7 +88,7 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     until(
         "`why` names the restore command",
         lambda: cluster.cli("why", "pvc/data", "-n", space.name, check=False),
-        holds=lambda text: f"volume restore data -n {space.name} --from latest --to {new}" in text,
+        holds=lambda text: f"orchestr8 node restore {old}" in text,
         seconds=90,
     )
     # The command follows its restore through the death of the leader and of the destination's worker.

@@ -55,7 +55,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             cluster.lab[dead].power_off()
             cause = f"its data is on node {dead}, which is not responding; it has a backup that is"
             explained = until("why names the dead node", lambda: cli("why", "db-0"), holds=lambda text: cause in text)
-            command = f"orchestr8 volume restore data -n reports --from latest --to {spare}"
+            command = f"orchestr8 node restore {dead}"
             assert f"next:  {command}  #" in explained
             assert any(cause in line and command in line for line in cluster.status()["warnings"])
             assert f"Next: check the power and network of {dead}" in str(cluster.status()["warnings"])

@@ -73,6 +73,6 @@ class Scenario:
             self.projects,
             masters=3 if "kill-leader" in names else 1,  # one costs half as much
             follows_branch=bool(names & {"push", "preview"}),
-            has_backups=bool(names & {"back-up", "schedule-backups", "restore"}),
+            has_backups=bool(names & {"back-up", "schedule-backups", "restore", "lose-host"}),
             has_blog=self.has_blog,
         )

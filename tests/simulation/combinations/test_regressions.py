@@ -43,6 +43,7 @@ SCENARIOS = [
     "seed=1 copy=2; 0s develop rewind adds; 60s develop rehearse good; 60s develop edit good",
     # an edit keeps the zero replicas of a migration
     "seed=1 copy=2; 0s deploy shop adds; 4s deploy shop adds; 2s apply-app shop adds",
+    "seed=1 copy=6; 0s back-up db; 15s lose-host w1",  # a lost host is restored, and returns
 ]
 
 

@@ -148,10 +148,12 @@ async def test_one_command_restores_the_host_and_its_newer_data_goes_to_the_tras
         restored = contents(cluster)
         assert {name: lines[:-1] for name, lines in restored.items()} == saved, "each pod has written one more line"
 
+        writes = [*cluster.storage.writes]
         await cluster.world.workers["w1"].start()
         remedy = (await cluster.problem("VolumeWritesSuperseded"))["remedy"]
         await cluster.wait_for("the trash has the newer data", lambda: unsaved in cluster.storage.trashed_lines())
         assert "--from trash-" in remedy and contents(cluster) == restored
+        assert cluster.storage.writes == writes, "no old pod has started"
         assert "w1" not in ready_pods(cluster).values() and not taints(cluster)
 
 

@@ -5,7 +5,8 @@ pods have stopped, so that a node that was disconnected never runs old and new p
 again, for example after a backup is restored, it starts afresh once its old containers are gone.
 
 Sandboxes with our label that belong to no assigned pod are removed only after a master has confirmed the assignments.
-Assignments loaded from disk never cause a removal.
+Assignments loaded from disk never cause a removal. They start a stopped pod only once the masters have had time to
+answer, because a host that was lost would otherwise run its old pods beside their replacements.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ _SOURCE_KINDS = (
     "PersistentVolume",
     "ResourceClaim",
 )
+UNCONFIRMED_SECONDS = 10.0  # the longest that stopped pods wait for a master after the worker's start
 ADMIT_SECONDS = 5.0  # retry interval for resizes and waiting pods
 _RETRY_SECONDS = 1.0
 _REJECTIONS_KEPT = 256
@@ -79,6 +81,7 @@ class PodManager:
         self._resumable: set[str] = set()
         self.adopted = trio.Event()  # set once those are known; no pod starts or stops earlier
         self._confirmed = False
+        self._trusts_disk_at = context.clock.monotonic_seconds() + UNCONFIRMED_SECONDS
         self._shutting_down = False
         self._swept = False
         self._backoff = RetryBackoff()  # of pods whose admission failed unexpectedly
@@ -189,6 +192,8 @@ class PodManager:
             if uid in self._leaving:  # its old containers are still being removed
                 continue
             sandbox = self._sandboxes_at_start.get(uid)
+            if not (sandbox and sandbox.netns) and not self._confirmed and now < self._trusts_disk_at:
+                continue
             if sandbox is None and old_pods_run and now - since < OLD_PODS_SECONDS:
                 continue
             if self._backoff.is_due(uid):
