@@ -63,7 +63,7 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
     status = status_in(target, volume)
     state, error = OK, ""
     until, interval = saved_until(view, volume, claim, status, now), None
-    if until is not None and is_continuous(view, volume, claim):
+    if until is not None and status.archive is None and is_continuous(view, volume, claim):
         interval = (status.watch or ChangeWatch(at=until)).interval
     if is_off:
         state = OPTED_OUT

@@ -88,3 +88,23 @@ def test_jump_forward_prunes_nothing_that_the_policy_had_kept() -> None:
     snapshots = [*(each for each in snapshots if each not in expired), *run(600)]
     keep = retention(BackupPolicy(), [], START + dt.timedelta(days=600), dt.timedelta(days=380))
     assert expired_snapshots(snapshots, "v", Retention()) and not expired_snapshots(snapshots, "v", keep)
+
+
+def test_continuous_backups_are_thinned_whatever_the_manual_ones_between_them() -> None:
+    snapshots = []
+    for number in range(9 * 24 * 15):  # every four minutes for nine days, pruned every ten hours
+        time, tags = START + dt.timedelta(minutes=4 * number), (f"run={number}", "volume=v")
+        kind = "manual" if number == 8 * 24 * 15 + 3 else "continuous"
+        snapshots.append(Snapshot(id=f"{number:08}", time=time, hostname="orchestr8", tags=(*tags, kind)))
+        snapshots.append(
+            Snapshot(id=f"r{number}", time=time, hostname="orchestr8-receipt", tags=tags, summary=Summary(1))
+        )
+        if number % 150 == 89:
+            records = [each.to_record() for each in complete_backups(snapshots)]
+            keep = retention(BackupPolicy(), records, time, dt.timedelta())
+            expired = {each.id for each in expired_snapshots(snapshots, "v", keep)}
+            snapshots = [each for each in snapshots if each.id not in expired]
+    kept = [each.to_record() for each in complete_backups(snapshots)]
+    ages = [(kept[-1].at - each.at) // dt.timedelta(minutes=1) for each in reversed(kept) if not each.is_manual]
+    assert ages[:15] == list(range(0, 60, 4)) and ages[15:183] == list(range(60, 169 * 60, 60))
+    assert sum(each.is_manual for each in kept) == 1 and len(kept) < 190

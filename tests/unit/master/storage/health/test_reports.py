@@ -87,7 +87,8 @@ def test_files_that_changed_are_reported_with_the_fix_for_the_volume():
 def test_current_backup_is_described():
     objects = [TARGET, node("w1"), *claimed(backup=BACKED_UP)]
     assert problems(*objects) == []
-    assert backup_coverage(holding(*objects), NOW)["line"] == "1 of 1 up to date (oldest 3h, 1 as a live copy)"
+    line = backup_coverage(holding(*objects), NOW)["line"]
+    assert line == "1 of 1 up to date (at most 3h of writes at risk, 1 as a live copy)"
     text = explain_claim(holding(*objects), "shop", "data", NOW)["text"]
     assert text == f"Claim data keeps its data on node w1 and has {BACKUP}."
 
