@@ -147,3 +147,16 @@ def test_a_server_that_deletes_a_locked_version_fails_the_test(minio, monkeypatc
     bucket = Bucket(minio.address_of("liar", VERSIONED), minio.credentials)
     with pytest.raises(BadRequest, match="deleted a locked object"):
         locking.enable_lock(bucket, 16, has_consent=False)
+
+
+async def test_a_directory_cannot_be_locked_and_a_period_has_a_limit(minio, tmp_path, nursery):
+    leader = Leader(minio, tmp_path, nursery)
+    with pytest.raises(BadRequest, match="from 1d to 365d"):
+        await leader.set_target(1_400)
+    (directory := tmp_path / "target").mkdir()
+    leader.address = directory.as_uri()
+    with pytest.raises(BadRequest, match="SFTP and file targets cannot be locked"):
+        await leader.set_target(14)
+    assert not list(directory.iterdir())
+    await leader.set_target()
+    assert "NOT locked" in leader.shown() and "cannot be locked" in leader.shown()

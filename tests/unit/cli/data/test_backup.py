@@ -184,3 +184,10 @@ def test_target_with_a_password_is_rejected_without_a_request(cli, api):
     result = cli("backup target set sftp://me:hunter2@127.0.0.1/backups")
     assert result.exit_code != 0 and "hunter2" not in result.output
     assert not asked(api, "POST", f"{PATH}/target/set")
+
+
+@pytest.mark.parametrize("period", ["14", "0d", "1.5d", "36h", "-1d", "no"])
+def test_a_bad_lock_period_sends_nothing(cli, api, period):
+    result = cli(f"backup target set file:///backups --lock={period}")
+    assert result.exit_code == 2 and "such as 14d or 4w, or off" in result.output
+    assert not asked(api, "POST", f"{PATH}/target/set")
