@@ -123,7 +123,10 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
 
     old.power_off()
     until(
-        "the node is lost", lambda: cli(f"why pvc/{DATABASE}", check=False), holds=lambda it: "node restore" in it, seconds=90
+        "the node is lost",
+        lambda: cli(f"why pvc/{DATABASE}", check=False),
+        holds=lambda it: "node restore" in it,
+        seconds=90,
     )
     cli(f"volume restore {DATABASE} --from latest --yes")
     assert node_of(volume_of(space, DATABASE)) == new.name and rows() >= before_backup

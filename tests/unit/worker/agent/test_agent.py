@@ -258,6 +258,20 @@ async def test_with_all_masters_down_a_worker_starts_its_pods_from_the_disk(auto
         assert last is not None and last.terminated is not None and last.terminated.reason == "Unknown"
 
 
+async def test_after_a_boot_no_pod_starts_before_the_masters_could_answer(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.cluster.put(pod())
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        await trio.sleep(2)
+        await w.kill_agent()
+        await w.stop_master("m1")
+        await w.stop_master("m2")
+        w.runtime.lose_power()
+        await w.start_agent()
+        await trio.sleep(8)
+        assert not await w.running("uid-web")
+
+
 async def test_readiness_probe_toggles_pod_readiness(autojump_clock: MockClock) -> None:
     async with world() as w:
         probe = Probe(http_get=HTTPGetAction(port=80), period_seconds=1, failure_threshold=1)

@@ -17,6 +17,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.listing import state_problems
+from orchestr8.master.storage.health.availability import unavailable_data
 from orchestr8.master.storage.health.backups import ClaimedVolume, backup_coverage, claimed_volumes
 from orchestr8.master.storage.health.metrics import write_volume
 from orchestr8.master.storage.health.superseded import superseded_problems
@@ -168,7 +169,7 @@ def test_data_on_a_dead_node_is_reported_with_the_restore_command(nodes, state, 
     cause = f"its data is on node w1, which {state}; it has {BACKUP}"
     (problem,) = problems(pod, *objects)
     assert problem.cause == cause
-    assert problem.remedy.startswith(f"{RESTORE}w2  # ")
+    assert problem.remedy.startswith("orchestr8 node restore w1  # or bring node w1 back")
     assert why(pod, *objects).endswith(f"claim data: {cause}\nnext:  {problem.remedy}")
 
 
@@ -192,12 +193,13 @@ def test_node_that_reports_its_own_fault_needs_no_restore():
         ([node("w3", disk="20Gi", taints=[{"key": "gpu", "effect": "NoSchedule"}])], user("data"), "w2"),
         ([node("w3", disk="20Gi")], user("data", nodeSelector={HOSTNAME_LABEL: "w2"}), "w2"),
         ([node("w3", disk="20Gi"), *claimed("logs", "w2", BACKED_UP)], user("data", "logs"), "w2"),
-        ([node("w3", disk="512Mi")], user("data", nodeSelector={HOSTNAME_LABEL: "w3"}), "NODE"),
+        ([node("w3", disk="512Mi")], user("data", nodeSelector={HOSTNAME_LABEL: "w3"}), ""),
     ],
 )
 def test_suggested_node_can_run_the_pod(others, pod, expected):
-    (problem,) = problems(TARGET, DEAD, node("w2"), *others, pod, *claimed(backup=BACKED_UP))
-    assert problem.remedy.startswith(f"{RESTORE}{expected}  # ")
+    view = holding(TARGET, DEAD, node("w2"), *others, pod, *claimed(backup=BACKED_UP))
+    found = unavailable_data(view, claimed_volumes(view)["shop", "data"], NOW)
+    assert found.restore_to == expected and ("no ready node can take" in found.problem.remedy) == (not expected)
 
 
 def test_missing_directory_is_restored_on_its_own_node():
