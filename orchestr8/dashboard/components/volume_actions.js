@@ -89,7 +89,7 @@ async function askAndRestore(target, listSources) {
     if (answer instanceof Error) return fill(preview, failure(answer));
     plan = answer;
     const equivalent = `orchestr8 volume restore ${quote(claim)} -n ${quote(namespace)} --from ${quote(source)}`;
-    fill(preview, consequences(claim, plan), command(equivalent));
+    fill(preview, consequences(claim, plan), plan.gap && notice("warn", plan.gap), command(equivalent));
   }
 
   async function run() {

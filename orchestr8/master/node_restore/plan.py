@@ -1,7 +1,7 @@
 """Decide what the restore of a lost node restores, on which nodes, and what is lost. Pure.
 
-The plan needs only the cluster's state, so the user sees it at once. Each restore then takes the newest data in the
-target, which can only be newer than the plan says.
+The plan needs only the cluster's state, so no repository can hold up the others. Each restore then takes the newest
+data in the target, which can only be newer than the plan says.
 """
 
 from __future__ import annotations
@@ -214,7 +214,7 @@ def _choose_node(
 
 def _plan_claim(view: View, claimed: ClaimedVolume, node: Node | None, now: dt.datetime) -> PlannedClaim:
     if node is None:
-        why = "no ready node has the space for it and accepts its pods: add a node, or free up space"
+        why = "no ready node has the space for it and accepts its pods: add or uncordon a node, or free up space"
         return PlannedClaim(name=claimed.claim, obstacle=why)
     try:
         placement.destination(view, claimed.volume, node.metadata.name, needs_restic=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
@@ -20,11 +21,13 @@ from orchestr8.master.node_restore.plan import (
     plan_node_restore,
 )
 from orchestr8.master.storage.health.availability import is_on_lost_node
-from orchestr8.master.storage.recovery.history import read_pasts
+from orchestr8.master.storage.recovery.history import is_archived, read_pasts
 from orchestr8.master.storage.recovery.instants import ClaimPast, choose_same_instant, span_at
 from orchestr8.master.storage.recovery.points import RecoveryPoint
 from orchestr8.master.storage.transfer.sources import LATEST, present_volume
 from orchestr8.store.view import View
+
+_ARCHIVE_SECONDS = 10.0
 
 
 def check_may_restore(requester: Identity, view: View) -> None:
@@ -49,6 +52,27 @@ async def prepare_plan(deps: FeatureDeps, name: str, parameters: NodeRestorePara
     async with trio.open_nursery() as nursery:
         for each in enumerate(plan.applications) if parameters.same_instant else ():
             nursery.start_soon(align, *each)
+    return replace(plan, applications=applications)
+
+
+async def with_archive_times(deps: FeatureDeps, plan: NodeRestorePlan) -> NodeRestorePlan:
+    """Replace the estimates for databases with the ends of their archives, unless the target is slow to answer."""
+    applications = list(plan.applications)
+
+    async def read(index: int, application: PlannedApplication) -> None:
+        view, namespace = deps.store.view(), application.namespace
+        newest = (e for e in application.claims if (e.parameters.source, e.parameters.at) == (LATEST, None))
+        volumes = ((e.name, present_volume(view, namespace, e.name)) for e in newest if not e.obstacle)
+        with suppress(Orchestr8Error):  # the restore reports it
+            pasts = await read_pasts(deps, namespace, [name for name, e in volumes if e and is_archived(view, e)])
+            spans = {each.archive.claim: each.span for each in pasts}
+            claims = [replace(each, span=spans.get(each.name, each.span)) for each in application.claims]
+            applications[index] = replace(application, claims=claims).with_agreement()
+
+    with trio.move_on_after(_ARCHIVE_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for each in enumerate(plan.applications):
+                nursery.start_soon(read, *each)
     return replace(plan, applications=applications)
 
 

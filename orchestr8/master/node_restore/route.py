@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.messages import AnyResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.node_restore.plan import NodeRestorePlan
-from orchestr8.master.node_restore.preparation import check_may_restore, prepare_plan
+from orchestr8.master.node_restore.preparation import check_may_restore, prepare_plan, with_archive_times
 from orchestr8.master.operations.progress import Progress, progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
 
@@ -41,7 +41,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
 
     async def preview(progress: Progress) -> NodeRestorePlan | None:
         """A restore that is running has no plan to confirm."""
-        return await prepare_plan(deps, name, parameters) if running is None else None
+        return None if running else await with_archive_times(deps, await prepare_plan(deps, name, parameters))
 
     if call.request.query.text("dryRun"):
         return call.stream(progress_response(preview), None)

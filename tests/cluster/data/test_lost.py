@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ def test_lost_host_is_restored_and_returns(cluster: Cluster, space: Space, tmp_p
     def has_base(database: str) -> bool:
         volume = volume_of(space, f"{database}-postgres{database_images.OLD_POSTGRES}")
         status = json.loads(volume["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
-        return "verified" in status and status["last"]["at"] >= status.get("archive", {}).get("baseDueAt", "9")
+        return status.get("last", {}).get("at", "") >= status.get("archive", {}).get("baseDueAt", "9")
 
     def rows(database: str) -> str:
         return run(f"database shell {database} -- -Atc 'select array_agg(n order by n) from orders'").split()[-1]
@@ -45,7 +46,8 @@ def test_lost_host_is_restored_and_returns(cluster: Cluster, space: Space, tmp_p
 
     image = database_images.push(cluster, f"postgres:{database_images.OLD_POSTGRES}")
     (tmp_path / "Dockerfile").write_text(f"FROM {WEB}\nRUN echo built > /tmp/built\n")
-    with ingress_enabled(cluster):
+    with ingress_enabled(cluster), ExitStack() as cleanup:
+        cleanup.callback(cluster.repair)
         cluster.kill("w2", "worker")  # so that only w1 gets the built image
         cluster.cli("cordon", "w2")
         for each in _DATABASES:
@@ -81,9 +83,8 @@ def test_lost_host_is_restored_and_returns(cluster: Cluster, space: Space, tmp_p
             step=2,
         )
         plan = run("node restore w1 --dry-run")
-        assert re.search(r"claim shop-data is \S+ older than that of claim db-postgres|from the same instant", plan)
+        assert re.search(r"claim shop-data is \S+ older than that of claim db-postgres", plan), plan
         report = run("node restore w1 --same-instant --yes")
-        print(plan, report, run("get operations -A"), sep="\n")
         assert f"the site {_SITE} answers" in report and "is from the same instant" in report
         assert run("exec app/shop -- cat /data/file /tmp/built") == "savedbuilt"
         assert run("exec queue-0 -- cat /data/file") == "saved"
