@@ -59,7 +59,7 @@ async def test_status_and_applications_never_count_it_as_backed_up(start, autoju
         assert "claim blog-data (no backup yet)" in await say(cluster, "describe app/blog")
         await cluster.run("volume backup blog-data")
         await data_becomes(cluster, "blog", "backed up")
-        rows = r"blog \S+ Healthy backed up \d.* plain \S+ Healthy no data .* shop \S+ Healthy not backed up"
+        rows = r"blog \S+ Healthy backed up <\d.* plain \S+ Healthy no data .* shop \S+ Healthy not backed up"
         assert re.search(rows, await say(cluster, "get apps"))
         assert PLACE in await say(cluster, "describe app/shop")
         status = await cluster.fail("status --check", 11)
