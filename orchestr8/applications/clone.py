@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from shlex import quote
 
 import msgspec
@@ -315,16 +315,21 @@ def _confine_workload(manifest: Document, options: CloneOptions) -> None:
     template = manifest if kind == "Pod" else spec["template"]
     pod = template["spec"]
     pod.pop("priorityClassName", None)  # the copy must not preempt production's pods
-    for container in (*pod["containers"], *pod.get("initContainers", ())):
-        for port in container.get("ports", ()):
-            port.pop("hostPort", None)
-            port.pop("hostIP", None)
-    remove_harmless_mounts(pod, options.removed_host_paths)
+    detach_from_host(pod, options.removed_host_paths)
     if problems := list(host_access(template)):
         raise BadRequest(f"it uses {', '.join(problems)}")
     ephemeral = (each["ephemeral"]["volumeClaimTemplate"] for each in pod.get("volumes", ()) if "ephemeral" in each)
     for claim in (*spec.get("volumeClaimTemplates", ()), *ephemeral):
         _detach_claim(claim, options)
+
+
+def detach_from_host(pod: Document, removed_host_paths: Collection[str] = ()) -> None:
+    """Remove the node's ports from a pod's spec, and those of its paths that the pod can do without."""
+    for container in (*pod["containers"], *pod.get("initContainers", ())):
+        for port in container.get("ports", ()):
+            port.pop("hostPort", None)
+            port.pop("hostIP", None)
+    remove_harmless_mounts(pod, removed_host_paths)
 
 
 def host_access(template: Document) -> Iterator[str]:

@@ -18,10 +18,11 @@ from orchestr8.util.digits import is_whole_number
 
 CHECK_SECONDS, LEASE_SECONDS, CONTEST_SECONDS = 60.0, 90.0, 150.0
 OWN, ASK, DEMAND = "own", "ask", "demand"
-Ownership = Literal["owned", "pending", "foreign"]
+Ownership = Literal["owned", "pending", "foreign", "drill"]
 OWNED: Final = "owned"
 PENDING: Final = "pending"
 FOREIGN: Final = "foreign"
+DRILL: Final = "drill"  # the cluster only reads the target, and leaves no record in it
 
 
 class OwnerRecord(NamedTuple):

@@ -17,6 +17,7 @@ from orchestr8 import __version__
 from orchestr8.config import WorkerSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import ConfigError
+from orchestr8.outbound.drill import load_drill
 from orchestr8.pki import files
 from orchestr8.rpc.network import split_address
 from orchestr8.supervise import Lifetime
@@ -38,6 +39,16 @@ from orchestr8.worker.runtime.podman import open_podman
 from orchestr8.worker.runtime.podman_service import START_SECONDS
 
 _PODMAN_SECONDS = 1.0  # after this, start anyway and report Podman as unresponsive
+
+
+async def _open_network(directory: Path, wireguard_program: str) -> KernelNetwork:
+    if (drill := load_drill()) is None:
+        return KernelNetwork(directory, wireguard_program)
+    from orchestr8.worker.network.drill import DrillNetwork
+
+    network = DrillNetwork(directory, wireguard_program, drill)
+    await network.close_host()
+    return network
 
 
 async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
@@ -64,6 +75,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
         idle_seconds=worker.podman_idle_seconds if worker.podman_on_demand or not worker.podman_socket else 0,
     )
     with lifecycle.worker_lock(run_dir):
+        network = await _open_network(directory, worker.wireguard_program)
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
             await nursery.start(clock.watch_steps, directory / "clock")
             nursery.start_soon(own.renew_when_due)
@@ -89,7 +101,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                     version=f"v{__version__}",
                 ),
                 runtime,
-                KernelNetwork(directory, worker.wireguard_program),
+                network,
                 DnsServer(rng, lifetime.sockets),
                 own.network,
                 clock,

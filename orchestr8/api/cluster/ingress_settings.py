@@ -17,6 +17,7 @@ HTTPS_PORT = 443
 READY_PATH = "/.well-known/orchestr8-ready"  # for load balancers; fails on a node that is about to stop
 HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"  # built by each node from its distribution's package
 HAPROXY_FEATURE = "HAProxy"  # declared in the status of a node that has the package
+DRILL_PROXY_GROUP = 64_989  # the group ID by which the firewall of a drill recognizes the proxy
 TEMPLATE_ANNOTATION = "orchestr8.io/ingress-template"  # on a proxy pod: the hash of its template's inputs
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 ROTATION_ANNOTATION = "orchestr8.io/rotation"  # on a proxy pod, if there are trusted proxies

@@ -34,6 +34,7 @@ from orchestr8.master.operations.runner import StartedJob
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
+from orchestr8.master.state.drill_record import is_drill
 from orchestr8.master.state.object_state import is_active, pods_of
 from orchestr8.master.status.update_waits import impossible_update, update_waits
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
@@ -103,7 +104,7 @@ class ImageFollower:
             seen = ObservedApplication(self._deps.store.view(), self._meta.namespace, self._meta.name)
             # A revocation is stored even during the pause, because it expires.
             user, updater = self._find_user(app), find_updater(seen.view, app)
-            is_paused = user and updater and updater.is_login_expired(self._deps.clock.now())
+            is_paused = is_drill(seen.view) or (user and updater and updater.is_login_expired(self._deps.clock.now()))
             if not (app.has_new_spec or app.status.pending_options or seen.unfinished or is_paused):
                 await self._advance(app, seen, user)
             await trio.sleep(min(self._every_seconds, _TICK_SECONDS))

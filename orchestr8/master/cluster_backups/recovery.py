@@ -66,14 +66,14 @@ def adopt_target(
     secret = view.get(Secret, TARGET_KEY.namespace, target.secret) if target else None
     stored = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
     if target is None or target.address != address or stored != credentials:
-        _apply(state, target_writes(view, address, credentials or "", names, now))
+        apply_writes(state, target_writes(view, address, credentials or "", names, now))
 
 
 def await_target(state: State) -> bool:
     """Hold the scheduled backups until the leader has taken the target over. Return whether there is a target."""
     _, writes = ownership_writes(state.view(), PENDING)
     if writes:
-        _apply(state, writes)
+        apply_writes(state, writes)
     return bool(writes)
 
 
@@ -89,7 +89,7 @@ def request_volume_restores(state: State) -> None:
         if is_locally_provisioned(volume) and not is_trial:
             annotations = {**volume.metadata.annotations, RESTORE_PENDING: "latest"}
             marked = with_metadata(volume, annotations=annotations)
-            _apply(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
+            apply_writes(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
 
 
 def await_hosts(state: State, now: dt.datetime, *, assume_down: bool) -> None:
@@ -100,11 +100,11 @@ def await_hosts(state: State, now: dt.datetime, *, assume_down: bool) -> None:
     view = state.view()
     nodes, warnings = view.list(Node), [each for each in view.list(Event) if each.type == "Warning"]
     for node in nodes:
-        _apply(state, (put(_awaited(node, now, assume_down=assume_down)),))
+        apply_writes(state, (put(_awaited(node, now, assume_down=assume_down)),))
     for event in warnings:
-        _apply(state, (Delete(key_of(event)),))
+        apply_writes(state, (Delete(key_of(event)),))
     for image in view.list(LoadedImage) if assume_down else ():  # the nodes that still have it report that again
-        _apply(state, (put(change(image, status=LoadedImageStatus())),))
+        apply_writes(state, (put(change(image, status=LoadedImageStatus())),))
 
 
 def _awaited(node: Node, now: dt.datetime, *, assume_down: bool) -> Node:
@@ -138,11 +138,11 @@ def remove_replaced_node(state: State, own_names: Collection[str], master: str, 
         return ""
     name = found[0].metadata.name
     for each in (*view.pods_on(name), *found):
-        _apply(state, (Delete(key_of(each)),))
+        apply_writes(state, (Delete(key_of(each)),))
     return name
 
 
-def _apply(state: State, writes: tuple[Put | Delete, ...]) -> None:
+def apply_writes(state: State, writes: tuple[Put | Delete, ...]) -> None:
     (result,) = state.apply(encode_batch([Txn("", (), writes)]))
     if result.error:
         raise from_code(result.error, result.message)

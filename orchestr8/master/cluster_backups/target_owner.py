@@ -29,6 +29,7 @@ from orchestr8.backup.restic.output import RepositoryMissing
 from orchestr8.backup.restic.runner import Restic, open_restic
 from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master.state.drill_record import DRILL_CAUSE, is_drill
 from orchestr8.master.volume_rules.backup_target import (
     BackupTarget,
     TargetNotOwned,
@@ -93,7 +94,7 @@ class TargetOwner:
         self._attempts = _Attempts(None, None)
 
     async def run(self, clock: Clock) -> None:
-        """Answer other clusters and store the outcome while this master leads, forever."""
+        """Answer other clusters and store the outcome while this master leads, forever. A drill never asks."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._record_outages, clock)  # a reading can hang for minutes
             await self._check_periodically()
@@ -122,7 +123,7 @@ class TargetOwner:
 
         while True:
             handled, pause_seconds = triggers(), ownership.CHECK_SECONDS
-            target, failure = read_target(store.view()), None
+            target, failure = None if is_drill(store.view()) else read_target(store.view()), None
             watched = target if store.leads else None
             if self._attempts.target != watched or self._attempts.unanswered_since is None:
                 self._attempts = _Attempts(watched, trio.current_time())
@@ -210,6 +211,8 @@ class TargetOwner:
         return OWNED  # the target is empty, and the next copy of the state creates the repository
 
     async def _settle(self, restic: Restic, reading: _Reading, *, takes_over: bool = False) -> Ownership:
+        if is_drill(self._keeper.store.view()):
+            raise TargetNotOwned(DRILL_CAUSE)
         for _ in range(_ROUNDS):
             started_at, records = trio.current_time(), await read_owner_records(restic)
             if (request := ownership.open_request(records, self._history)) != reading.request:

@@ -32,6 +32,7 @@ from orchestr8.master.policy import host_directories, nfs_exports
 from orchestr8.master.policy.namespace_limits import limit_ranges
 from orchestr8.master.policy.namespace_limits.quota_enforcement import has_limits, is_short_of_store, limit_violation
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.drill_record import is_drill
 from orchestr8.store import shares
 from orchestr8.store.index import Usage
 from orchestr8.store.view import View
@@ -42,6 +43,10 @@ _ADDED_TO_TEMPLATE_BYTES = 2_048  # a pod also has an owner, a token volume and 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
     """Return the pod with the defaults from its account, namespace and classes. Check ``rejection_reason`` first."""
+    if is_drill(view):
+        from orchestr8.master.policy.drill_pods import confined_pod
+
+        pod = confined_pod(pod)
     pod = limit_ranges.with_defaults(with_service_account(pod, view), view)
     pod = change(pod, spec=with_default_tolerations(pod.spec, eviction_seconds))
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)
@@ -94,6 +99,11 @@ def class_problem(spec: PodSpec, view: View) -> str:
 
 def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> str:
     """Describe violations of the namespace's pod security level for ``mode``, or forbidden host paths; else ""."""
+    if mode == "enforce" and is_drill(view):
+        from orchestr8.master.policy.drill_pods import drill_obstacle
+
+        if obstacle := drill_obstacle(spec, namespace, view):
+            return f"a drill does not run this pod: {obstacle}"
     stored_namespace = view.get(Namespace, "", namespace)
     level = pod_security.level_of(stored_namespace.metadata.labels if stored_namespace is not None else {}, mode)
     return (

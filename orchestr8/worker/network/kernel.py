@@ -9,7 +9,7 @@ import trio
 
 from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.doctor.model import OverlaySurvey
-from orchestr8.worker.network import families, host_address
+from orchestr8.worker.network import families, host_address, nft_table
 from orchestr8.worker.network.base import (
     DIRECT,
     ExternalTraffic,
@@ -36,6 +36,8 @@ from orchestr8.worker.network.services.health_checks import HealthCheckServer
 from orchestr8.worker.network.services.loader import DesiredServices, ServiceLoader
 from orchestr8.worker.network.services.ruleset import LocalAddresses
 from orchestr8.worker.network.services.vip_announcer import VipAnnouncer
+
+DRILL_TABLE = "o8drill"  # drill.py
 
 
 class KernelNetwork:
@@ -147,6 +149,7 @@ class KernelNetwork:
         await self._policies.remove()
         await self._overlay.remove()
         await self._host.remove()
+        await self._commands.nft(nft_table.removal("inet", DRILL_TABLE))
 
     async def _load(self) -> None:
         """Load the Service rules. Until the Services are known, the rules of an earlier run stay in effect."""

@@ -121,6 +121,14 @@ cluster.add_command(unset_address)
 cluster.add_command(maintenance)
 
 
+def _refuse_drill(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
+    if is_set:
+        raise click.UsageError(
+            "a drill runs on one host, which it cuts off from all others. Run this on a spare host: orchestr8 master "
+            "init --restore URL --drill"
+        )
+
+
 @cluster.command(
     epilog="""\b
 Examples:
@@ -139,6 +147,7 @@ Examples:
 @open_ports_option
 @kubeconfig_option
 @restore_options
+@click.option("--drill", is_flag=True, hidden=True, expose_value=False, callback=_refuse_drill)
 def create(
     request: _Request,
     program: Path | None,

@@ -14,6 +14,7 @@ import trio
 from orchestr8 import config
 from orchestr8.cli.hosts.setup import adoption, setup_marker
 from orchestr8.cli.output.failures import Failure
+from orchestr8.outbound.drill import load_drill
 from orchestr8.pki import files
 from orchestr8.raft.files.disk import IDENTITY
 from orchestr8.util.names import host_name
@@ -96,6 +97,12 @@ def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
         uses_default_paths=is_default,
         lacks_worker=is_default and files.load_identity(Path(config.load_worker().worker.data_dir) / "pki") is None,
     )
+
+
+def refuse_drill_host() -> None:
+    """Raise Failure if this host runs a drill, whose guards would also close a real cluster."""
+    if load_drill() is not None:
+        raise Failure("this host runs a drill", "end it first with: orchestr8 uninstall --all --force", 4)
 
 
 def detect_address(preferred: str) -> str:

@@ -47,6 +47,15 @@ def _check_backup(context: click.Context, parameter: click.Parameter, restore: s
     return restore
 
 
+def _check_drill(restore: str | None, *, refused: bool) -> None:
+    if restore is None or not is_address(restore):
+        raise click.UsageError("--drill needs --restore URL, the address of the backup target")
+    if refused:
+        raise click.UsageError(
+            "--drill cannot be combined with --force, --no-start, --data-dir, --config or --public-address"
+        )
+
+
 def _await_restore(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
     if is_set:
         from orchestr8.cli.hosts.setup.init_restore import await_restore
@@ -63,6 +72,7 @@ Examples (as root):
   ./orchestr8 master init --worker                       # Also run pods on this host
   ./orchestr8 master init --address 10.0.0.1 --no-start  # Set up without starting, to edit settings
   ./orchestr8 master init --restore URL --worker         # Bring back a lost cluster with its data
+  ./orchestr8 master init --restore URL --drill          # Test the backups on a spare host
 
 After a failure, repeat the command to resume. After `orchestr8 up`, the command adopts that cluster with its
 pods and volumes.
@@ -94,6 +104,9 @@ pods and volumes.
     is_flag=True,
     help="With --restore, also restore the volumes from the backup target; --worker and --start imply it.",
 )
+@click.option(
+    "--drill", is_flag=True, help="With --restore URL, test the backups on this spare host, cut off from production."
+)
 # the last step of `cluster create --restore`
 @click.option("--await-restore", is_flag=True, hidden=True, expose_value=False, callback=_await_restore)
 @click.option("--force", is_flag=True, help="With --restore, move existing data aside.")
@@ -115,6 +128,7 @@ def init(
     recovery_key: str | None,
     recovery_key_file: str | None,
     force: bool,
+    drill: bool,
 ) -> None:
     """Set up the first master of a cluster.
 
@@ -124,15 +138,20 @@ def init(
     """
     if restore is None and (with_volumes or target_keys):
         raise click.UsageError("--with-volumes and --target-keys need --restore")
+    if drill:
+        _check_drill(restore, refused=bool(force or start is False or data_dir or config or public_address))
+        also_worker = True
     if restore is not None and members:
         raise click.UsageError("--member cannot be combined with --restore, which takes the members from the backup")
     if members and also_worker:
         raise click.UsageError("--worker needs a quorum: omit --member; other masters can join without it")
     with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration
-        from orchestr8.cli.hosts.setup.first_master import MasterOptions
+        from orchestr8.cli.hosts.setup.first_master import MasterOptions, refuse_drill_host
 
         require_linux()
+        if not drill:
+            refuse_drill_host()
         file = config or configuration.CONFIG_DIR / "master.toml"
         # Use the settings of an existing file, or else the defaults.
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
@@ -159,8 +178,12 @@ def init(
 
             create_cluster(options, existing, members)
         else:
+            from orchestr8.cli.hosts.setup.init_drill import run_drill
             from orchestr8.cli.hosts.setup.init_restore import restore_cluster
             from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
             source = RestoreSource(restore, target_keys, recovery_key_file or recovery_key)
-            restore_cluster(options, source, with_volumes=with_volumes, force=force)
+            if drill:
+                run_drill(options, source)
+            else:
+                restore_cluster(options, source, with_volumes=with_volumes, force=force)

@@ -44,7 +44,7 @@ from orchestr8.store.state import State
 from orchestr8.util.names import host_name, host_port
 from orchestr8.util.settings_sources import as_toml
 
-_RPC_PORT = 7443
+RPC_PORT = 7443
 _RESTORE_DROP_IN = "20-restore.toml"
 _WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # overrides the drop-in that `orchestr8 join` wrote
 
@@ -73,7 +73,7 @@ def restore_cluster(options: MasterOptions, source: RestoreSource, *, with_volum
         # A running master would keep writing to the directories that are moved aside.
         with source.archive(keys) as file, lock.exclusive_state(directory):
             done = _replace_state(options, source, file, keys, name, with_volumes=with_volumes, force=force)
-            _write_settings(options.file, name, done, directory)
+            write_settings(options.file, name, done, directory)
             files.write_private(record, f"{source.label}\n".encode(), mode=0o644)
         _print_result(done)
     settings = config.load_master(options.file)
@@ -124,7 +124,7 @@ def _replace_state(
         (directory / RESTORED_FROM).unlink(missing_ok=True)
 
     async def restore() -> NewCluster:
-        at = host_port(address, _RPC_PORT) if address is not None else None
+        at = host_port(address, RPC_PORT) if address is not None else None
         return await new_cluster.restore_into_new_cluster(
             file, keys, directory, name, at, force=force, now=now, rng=rng, adjust=adjust, replaces=replaced
         )
@@ -136,12 +136,12 @@ def _require_lost(members: dict[str, str], floating_address: str | None) -> None
     """Raise Failure if a master of the backup answers. The floating address also leads to masters added since."""
     addresses = {f"master {name}": at for name, at in members.items()}
     if floating_address:
-        addresses["the floating address"] = host_port(floating_address, _RPC_PORT)
+        addresses["the floating address"] = host_port(floating_address, RPC_PORT)
     if alive := reachable_masters(addresses):
         raise Failure(
             f"the cluster of this backup still answers: {', '.join(f'{each} ({addresses[each]})' for each in alive)}. "
             "Restoring it would create a second cluster, so nothing was restored",
-            "to rehearse, use a host that cannot reach the cluster. To take the running cluster back to a backup, run "
+            "to test the backups, add --drill. To take the running cluster back to a backup, run "
             "`orchestr8 backup restore FILE`. To replace it, run on each of its masters: systemctl stop "
             "orchestr8-master",
             4,
@@ -216,12 +216,12 @@ def print_next_steps(done: NewCluster, name: str, config_file: Path) -> None:
 
 def _print_worker_advice(address: str) -> None:
     echo("Workers that still have their data reconnect if a master kept its address.")
-    echo("Otherwise run this on each, unless you are only rehearsing a restore:")
+    echo("Otherwise run this on each:")
     echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {address} > {_WORKERS_MASTERS}")
     echo("  systemctl restart orchestr8-worker  # its pods keep running")
 
 
-def _write_settings(config_file: Path, name: str, done: NewCluster, directory: Path) -> None:
+def write_settings(config_file: Path, name: str, done: NewCluster, directory: Path) -> None:
     """Write the settings of the restored master.
 
     If a settings file exists, write a drop-in, which preserves the other settings and overrides the drop-in from

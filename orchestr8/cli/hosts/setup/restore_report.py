@@ -39,10 +39,13 @@ def print_outcome(sites: Mapping[str, SiteOwner], left_out: Collection[Unprotect
         echo(f"{url} responds, but may have started without its data" if is_doubtful else f"serving {url}")
 
 
+def unknown_host_data(left_out: Collection[UnprotectedData]) -> list[UnprotectedData]:
+    return [each for each in left_out if each.reason == UNSUPPORTED and each.is_on_host and not each.is_per_node]
+
+
 def check_host_data(left_out: Collection[UnprotectedData]) -> None:
     """Raise Failure if an application may have started without data that its owner did not exclude."""
-    unknown = [each for each in left_out if each.reason == UNSUPPORTED and each.is_on_host and not each.is_per_node]
-    if unknown:
+    if unknown := unknown_host_data(left_out):
         raise Failure(
             sanitized(f"the restore is incomplete: no backup held {', '.join(each.name for each in unknown)}"),
             "unless the node has kept its disk, stop these workloads and copy their files back",

@@ -20,6 +20,7 @@ from orchestr8.api.storage.host_directory import HOST_PATH_MISSING
 from orchestr8.api.storage.unprotected_data import UnprotectedData, unprotected_in
 from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
 from orchestr8.applications.boundary import application_of
+from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.cli.data.image_distribution import IMAGES_PATH
 from orchestr8.cli.hosts.setup.restore_report import SiteOwner, check_host_data, print_not_restored, print_outcome
 from orchestr8.cli.objects.site import site_problem
@@ -51,8 +52,35 @@ class _Delay(NamedTuple):
     is_lost: bool = False
 
 
+class Recovery(NamedTuple):
+    """``obstacles`` says what did not come back, worst first. ``namespaces`` are production's."""
+
+    obstacles: list[str]
+    namespaces: set[str]
+    copies: dict[str, Document]
+    sites: dict[str, SiteOwner]
+    left_out: list[UnprotectedData]
+
+
 def wait_until_serving(cluster: Cluster) -> None:
     """Wait, and print the sites. Raises Failure if nothing has changed for some minutes."""
+    recovery = wait_for_recovery(cluster)
+    if recovery.obstacles:
+        print_not_restored(recovery.left_out)
+        raise Failure(f"the cluster is restored, but {recovery.obstacles[0]}", _HINT, TIMED_OUT)
+    for line in describe_volumes(cluster):
+        echo(sanitized(line))
+    print_outcome(recovery.sites, recovery.left_out)
+    if recovery.copies:
+        echo(_describe_copies(recovery.copies))
+    if absent := _absent_nodes(cluster):
+        printing.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
+    check_host_data(recovery.left_out)
+
+
+def wait_for_recovery(cluster: Cluster, untested: Collection[str] = (), *, checks_sites: bool = True) -> Recovery:
+    """Wait until everything but the ``untested`` workloads is back, or nothing has changed for some minutes."""
+    production: set[str] = set()
     started_at = changed_at = time.monotonic()
     seen: set[_Delay] = set()
     copies: dict[str, Document] = {}  # includes the previews that the leader has deleted meanwhile
@@ -65,43 +93,36 @@ def wait_until_serving(cluster: Cluster) -> None:
                 copies |= {each["name"]: each for each in cluster.api.get(CLONES_PATH)["items"]}
                 production = _active_namespaces(cluster) - copies.keys()
                 delays = [*_data_delays(cluster, production), *_image_delays(cluster, copies)]
-                delays += _workload_delays(cluster, production, now - started_at)
+                delays += _workload_delays(cluster, production, now - started_at, untested)
                 delays += _missing_claims(cluster, production) if delays else ()
-                sites = [] if delays else list(_check_sites(cluster, production))
+                sites = list(_check_sites(cluster, production)) if checks_sites and not delays else []
                 delays += [_Delay(f"{url} is not served: {problem}") for url, _, problem in sites if problem]
                 left_out = [] if delays else _left_out(cluster.api.get(_STATUS_PATH), copies)
             except (Unavailable, DeadlineExceeded):
                 delays = [_Delay("no master is reachable")]
             if not delays:
-                break
+                return Recovery([], production, copies, {url: owner for url, owner, _ in sites}, left_out)
             if not seen.issuperset(delays) or any(each.is_running for each in delays):
                 changed_at = now
             seen.update(delays)
             delays.sort(key=lambda each: not each.is_lost)
             if now - changed_at >= (_LOST_SECONDS if delays[0].is_lost else _STALL_SECONDS):
                 print_reported_problems(status := cluster.api.get(_STATUS_PATH))
-                print_not_restored(_left_out(status, copies))
-                raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
+                return Recovery([each.text for each in delays], production, copies, {}, _left_out(status, copies))
             progress.update(delays[0].text)
             time.sleep(_POLL_SECONDS)
-    for line in _describe_volumes(cluster):
-        echo(sanitized(line))
-    print_outcome({url: owner for url, owner, _ in sites}, left_out)
-    if copies:
-        echo(_describe_copies(copies))
-    if absent := _absent_nodes(cluster):
-        printing.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
-    check_host_data(left_out)
 
 
-def _describe_volumes(cluster: Cluster) -> Iterator[str]:
+def describe_volumes(cluster: Cluster) -> Iterator[str]:
     """Say from when each claim's data is, because that may be long before the cluster's state."""
-    events = _list(cluster, "events", fieldSelector="reason=VolumeRestored")
+    events = list_all(cluster, "events", fieldSelector="reason=VolumeRestored")
     events.sort(key=lambda event: event.get("lastTimestamp") or "")
     outcomes = {event["involvedObject"]["name"]: event["message"] for event in events}
-    for volume in _list(cluster, "persistentvolumes"):
+    labelled = (each["metadata"] for each in list_all(cluster, "persistentvolumeclaims", labelSelector=DATABASE_LABEL))
+    databases = {each["uid"]: f"database {each['labels'][DATABASE_LABEL]}, " for each in labelled}
+    for volume in list_all(cluster, "persistentvolumes"):
         if (claim := volume["spec"].get("claimRef")) and (outcome := outcomes.get(volume["metadata"]["name"])):
-            yield f"claim {claim['namespace']}/{claim['name']}: {outcome}"
+            yield f"{databases.get(claim.get('uid'), '')}claim {claim['namespace']}/{claim['name']}: {outcome}"
 
 
 def _left_out(status: Document, copies: Collection[str]) -> list[UnprotectedData]:
@@ -109,7 +130,7 @@ def _left_out(status: Document, copies: Collection[str]) -> list[UnprotectedData
     return [each for each in unprotected_in(status) if not each.awaits_backup and each.namespace not in copies]
 
 
-def _list(cluster: Cluster, plural: str, **query: str) -> list[Document]:
+def list_all(cluster: Cluster, plural: str, **query: str) -> list[Document]:
     return list(cluster.list(cluster.find(plural), None, **query))
 
 
@@ -118,7 +139,7 @@ def _has_annotation(document: Document, key: str) -> bool:
 
 
 def _active_namespaces(cluster: Cluster) -> set[str]:
-    namespaces = (each["metadata"] for each in _list(cluster, "namespaces"))
+    namespaces = (each["metadata"] for each in list_all(cluster, "namespaces"))
     return {each["name"] for each in namespaces if not each.get("deletionTimestamp")}
 
 
@@ -133,14 +154,14 @@ def _describe_copies(copies: dict[str, Document]) -> str:
 
 
 def _absent_nodes(cluster: Cluster) -> list[str]:
-    unready = (node for node in _list(cluster, "nodes") if not document_is_ready(node))
+    unready = (node for node in list_all(cluster, "nodes") if not document_is_ready(node))
     return [node["metadata"]["name"] for node in unready if _has_annotation(node, AWAITS_HOST)]
 
 
 def _replace_pods_of_absent_nodes(cluster: Cluster) -> None:
     """Delete the pods that the masters do not evict, because the loss of most nodes looks like a network fault."""
     for node in _absent_nodes(cluster):
-        for pod in _list(cluster, "pods", fieldSelector=f"spec.nodeName={node}"):
+        for pod in list_all(cluster, "pods", fieldSelector=f"spec.nodeName={node}"):
             metadata = pod["metadata"]
             if any(owner["kind"] in _REPLACEABLE_OWNERS for owner in metadata.get("ownerReferences") or ()):
                 path = cluster.find("pods").path(metadata["namespace"], metadata["name"])
@@ -150,9 +171,9 @@ def _replace_pods_of_absent_nodes(cluster: Cluster) -> None:
 
 def _missing_claims(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
     """Yield the claims that pods wait for, but that the restored state lacks because they had been deleted."""
-    claims = (each["metadata"] for each in _list(cluster, "persistentvolumeclaims"))
+    claims = (each["metadata"] for each in list_all(cluster, "persistentvolumeclaims"))
     existing = {(each["namespace"], each["name"]) for each in claims}
-    for pod in _list(cluster, "pods", fieldSelector="status.phase=Pending"):
+    for pod in list_all(cluster, "pods", fieldSelector="status.phase=Pending"):
         namespace = pod["metadata"]["namespace"]
         for volume in pod["spec"].get("volumes") or ():
             name = volume.get("persistentVolumeClaim", {}).get("claimName")
@@ -162,12 +183,12 @@ def _missing_claims(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_
 
 
 def _data_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
-    for volume in _list(cluster, "persistentvolumes"):
+    for volume in list_all(cluster, "persistentvolumes"):
         claim = volume["spec"].get("claimRef") or {}
         if _has_annotation(volume, RESTORE_PENDING) and claim.get("namespace") in namespaces:
             subject = f"the claim {claim['namespace']}/{claim['name']}"
             selector = f"involvedObject.name={volume['metadata']['name']},type=Warning"
-            failures = _list(cluster, "events", fieldSelector=selector)
+            failures = list_all(cluster, "events", fieldSelector=selector)
             # The lock shows a running copy. Only the first few failed attempts may extend the wait.
             is_copying = _has_annotation(volume, BUSY) and sum(each.get("count") or 1 for each in failures) < _TRIES
             if failures and not is_copying:
@@ -181,7 +202,7 @@ def _data_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Del
 def _image_delays(cluster: Cluster, copies: Collection[str]) -> Iterator[_Delay]:
     states = cluster.api.get(f"{IMAGES_PATH}/states")
     built_in_copy = tuple(f"localhost/{name}/" for name in copies)
-    for image in _list(cluster, "loadedimages"):
+    for image in list_all(cluster, "loadedimages"):
         state, names = states.get(image["metadata"]["name"]), image["spec"].get("names") or [""]
         if state is None or not state["isCurrent"] or all(each.startswith(built_in_copy) for each in names):
             continue
@@ -191,24 +212,27 @@ def _image_delays(cluster: Cluster, copies: Collection[str]) -> Iterator[_Delay]
             yield _Delay("an image in use is missing")
 
 
-def _workload_delays(cluster: Cluster, namespaces: Collection[str], waited_seconds: float) -> Iterator[_Delay]:
+def _workload_delays(
+    cluster: Cluster, namespaces: Collection[str], waited_seconds: float, untested: Collection[str]
+) -> Iterator[_Delay]:
     """Yield the workloads without a ready pod. There may be fewer hosts than before, and no room for every replica."""
     may_return = waited_seconds < _ABSENT_SECONDS and _absent_nodes(cluster)
     problems = () if may_return else cluster.api.get(_PROBLEMS_PATH)["problems"]
     lost = {each["hurts"]: each["cause"] for each in problems if each["reason"] == HOST_PATH_MISSING}
-    for workload in (*_list(cluster, "statefulsets"), *_list(cluster, "deployments")):
+    for workload in (*list_all(cluster, "statefulsets"), *list_all(cluster, "deployments")):
         metadata, is_ready = workload["metadata"], workload.get("status", {}).get("readyReplicas")
         if metadata["namespace"] in namespaces and workload["spec"].get("replicas") and not is_ready:
             subject = f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']}"
             cause = f": {lost[subject]}" if subject in lost else ""
-            yield _Delay(f"{subject} has no ready pod{cause}", is_lost=bool(cause))
+            if subject not in untested:
+                yield _Delay(f"{subject} has no ready pod{cause}", is_lost=bool(cause))
 
 
 def _check_sites(cluster: Cluster, namespaces: Collection[str]) -> Iterator[tuple[str, SiteOwner, str]]:
     """Yield the URL of each host name that the built-in proxy serves, its owner, and why it does not respond or ""."""
     hosts = {
         (ingress["metadata"]["namespace"], rule["host"]): application_of(ingress["metadata"].get("labels") or {})
-        for ingress in _list(cluster, "ingresses")
+        for ingress in list_all(cluster, "ingresses")
         if ingress["metadata"]["namespace"] in namespaces
         for rule in ingress["spec"].get("rules") or ()
         if rule.get("host") and not rule["host"].startswith("*")

@@ -11,7 +11,7 @@ from orchestr8.pki import files
 
 FILE = "setup-unfinished"
 INIT, INIT_WITH_WORKER, JOIN = "master init", "master init --worker", "join"
-RESTORE = "master init --restore"
+RESTORE, DRILL = "master init --restore", "master init --restore --drill"
 
 
 def begin(data_dir: Path, command: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.state.drill_record import DRILL_KEY
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, CLONE_PREFIX, SOURCE_PREFIX, UPGRADE_KEY
 
 
@@ -12,6 +13,8 @@ def check_leader_records(request: AdmissionRequest) -> tuple[str, ...]:
     target = request.target
     if target.namespace != UPGRADE_KEY.namespace or target.kind.name != UPGRADE_KEY.kind:
         return ()
+    if request.name == DRILL_KEY.name:
+        raise Forbidden(f'configmaps "{request.name}" is forbidden: a drill never becomes a real cluster')
     if request.name == UPGRADE_KEY.name:
         purpose = "it controls upgrades"
     elif request.name.startswith(SOURCE_PREFIX):

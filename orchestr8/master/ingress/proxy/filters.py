@@ -30,7 +30,7 @@ HAS_VALID_HOST = r"{ req.hdr_cnt(host) eq 1 } { req.fhdr(host) -m reg '^(?:[\w.-
 _LUA_HASHES = ("$apr1$", "{SHA}")
 REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 _INT_MAX = 2**31 - 1
-_TEXTS = {
+OWN_ANSWERS = {
     400: "this path cannot be served",
     401: "authentication is required",
     403: "this address may not ask",
@@ -44,7 +44,7 @@ _TEXTS = {
 
 def answer(status: int, condition: str = "") -> str:
     """Return the line that makes the proxy respond with ``status`` itself."""
-    text = _TEXTS.get(quoting.number(status, 400, 599), "not served")
+    text = OWN_ANSWERS.get(quoting.number(status, 400, 599), "not served")
     return f'{REQUEST} return status {status} content-type text/plain string "{text}\\n"{condition}'
 
 

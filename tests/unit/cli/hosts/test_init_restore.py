@@ -46,7 +46,7 @@ def test_interrupted_restore_is_repeated_but_a_finished_one_is_kept(
     restore = [*places, "--name=m1", f"--restore={build.backup(tmp_path)}", f"--recovery-key={build.KEY.text()}"]
     monkeypatch.setattr(init_restore, "reachable_masters", lambda addresses: [])  # 10.0.0.1 may exist
     with monkeypatch.context() as patched:
-        patched.setattr(init_restore, "_write_settings", Mock(side_effect=KeyboardInterrupt))
+        patched.setattr(init_restore, "write_settings", Mock(side_effect=KeyboardInterrupt))
         assert CliRunner().invoke(init, restore).exit_code != 0
     refused = CliRunner().invoke(init, [*places, "--address=10.0.0.1"])
     assert (refused.exit_code, "restore on this host is unfinished" in refused.output) == (4, True)
