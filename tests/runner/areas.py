@@ -139,9 +139,11 @@ AREAS = {
         "storage nfs full_disk replicated",
     ),
     "backups": Area(
-        "backup master/cluster_backups cli/data/backups cli/data/exports cli/hosts/setup/*restore*.py",
+        "backup master/cluster_backups cli/data/backups cli/data/exports cli/hosts/setup/*restore*.py "
+        "cli/hosts/setup/*drill*.py master/drill.py master/policy/drill_pods.py outbound/drill.py "
+        "worker/network/drill.py",
         "integration/backup integration/cli/data simulation/restore cluster/test_backups.py "
-        "cluster/data/test_restore.py cluster/data/test_schedule.py fleet",
+        "cluster/data/test_drill.py cluster/data/test_restore.py cluster/data/test_schedule.py fleet",
     ),
     "databases": Area(
         "master/clones master/databases applications/databases cli/applications/databases cli/data/clone.py",

@@ -153,13 +153,13 @@ def _storage_writes(view: View) -> Iterator[Put | Delete]:
         elif is_replicated_class(storage_class):
             parameters = {key: text for key, text in storage_class.parameters.items() if key == "fsType"}
             yield put(change(storage_class, parameters=parameters))
-    for volume in view.list(PersistentVolume):
+    for volume in filter(supports_backups, view.list(PersistentVolume)):
         claim, is_own = claim_of(view, volume), storage.is_locally_provisioned(volume) and not host_directory_of(volume)
         if claim is None:  # reclaiming it would delete production's data
             yield Delete(key_of(volume))
         elif is_own and read_replication(volume) is not None:
             yield put(without_replication(volume, storage.node_of(volume)))
-        elif not is_own and supports_backups(volume):
+        elif not is_own:
             kept = {key: text for key, text in claim.metadata.annotations.items() if key != HOST_DIRECTORY}
             yield put(with_metadata(matching.with_class(claim, storage.LOCAL_CLASS), annotations=kept))
             yield put(_as_local(volume))

@@ -39,12 +39,18 @@ def drill_table(drill: DrillHost) -> NftTable:
     )
     output = (
         *('oifname "lo" accept', 'oifname "o8*" accept', _REPLIES, _NEIGHBOURS),
+        "ct status dnat accept",
         f"meta skgid {DRILL_PROXY_GROUP} {_REFUSE}",
         *(f"{each} tcp dport {_set(drill.target_ports)} accept" for each in _destinations(drill.target_addresses)),
         *(f"{each} {_REFUSE}" for each in _destinations(drill.production)),
         f"tcp dport != {_set(drill.open_ports)} {_REFUSE}",
     )
-    hooked = {"forward": forward, "input": from_pods, "output": output}
+    # Only this hook knows the link to a Service's endpoint. Production's pods have addresses of the same range.
+    leaving = (
+        *('oifname "lo" accept', 'oifname "o8*" accept', _REPLIES, "ct status dnat drop"),
+        *(f"{each} drop" for each in _destinations(drill.own_networks)),
+    )
+    hooked = {"forward": forward, "input": from_pods, "output": output, "postrouting": leaving}
     chains = {
         f"c_{hook}": NftChain(rules, f"type filter hook {hook} priority filter + 8") for hook, rules in hooked.items()
     }

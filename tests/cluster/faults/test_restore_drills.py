@@ -1,4 +1,4 @@
-"""Tests of restoring a backup on a spare host while the cluster is still running."""
+"""Tests of a restore without --drill on a spare host, while the cluster is still running."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MASTERS = ("m1", "m2", "m3")
 STATE = "/var/lib/orchestr8/master"
 
 
-def test_a_drill_is_refused_beside_production_and_harmless_behind_a_partition(
+def test_a_restore_is_refused_beside_production_and_harmless_behind_a_partition(
     lab_of: Callable[..., AbstractContextManager[Lab]],
 ) -> None:
     with lab_of(*MASTERS, "spare") as lab, Cluster(lab, MASTERS, ()) as production:
@@ -35,6 +35,7 @@ def test_a_drill_is_refused_beside_production_and_harmless_behind_a_partition(
         refused = spare.run(restore, check=False)
         message = " ".join(refused.stderr.split())
         assert refused.returncode == 4 and all(f"master {name} ({lab[name].ip}:7443)" in message for name in MASTERS)
+        assert "add --drill" in message
 
         lab.isolate("spare")
         spare.run(restore)
@@ -63,7 +64,7 @@ def test_a_drill_is_refused_beside_production_and_harmless_behind_a_partition(
 
 @fixes("BackupTargetNotOwned")
 @pytest.mark.slow
-def test_a_drill_from_the_live_target_leaves_it_to_production(
+def test_a_restore_from_the_live_target_leaves_it_to_production(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
 ) -> None:
     with lab_of(*MASTERS, "spare") as lab, Cluster(lab, MASTERS, ()) as production, Garage(tmp_path, lab) as s3:

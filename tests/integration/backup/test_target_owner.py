@@ -18,6 +18,7 @@ from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
 from orchestr8.backup.restic.messages import ListRequest, Retention
 from orchestr8.errors import Conflict
 from orchestr8.master.cluster_backups import recovery, target, target_owner
+from orchestr8.master.cluster_backups.drill_state import make_drill
 from orchestr8.master.cluster_backups.target_copies import keep_target_copies
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams, TargetOwner
 from orchestr8.master.status.problems.backup_target import unowned_target
@@ -76,7 +77,7 @@ class Copy:
     async def becomes(self, state):
         await until(lambda: read_ownership(self.store.view()) == state)
 
-    async def permitted_streams(self):
+    async def permitted_streams(self, remedy="--take-over"):
         """Return the backup streams that reach a node."""
         opened = set()
 
@@ -92,7 +93,7 @@ class Copy:
                 async with stream.open_on(GuardedStreams(Nodes(), self.owner), "w1", request):
                     pass
             except TargetNotOwned as error:
-                assert "--take-over" in error.message
+                assert remedy in error.message
         return opened
 
 
@@ -123,11 +124,25 @@ async def test_an_unreachable_target_is_recorded_until_it_is_back(production, tm
     await until(lambda: not read_outage(production.store.view()))
 
 
-async def test_a_drill_leaves_the_target_to_the_running_cluster(production):
+async def test_a_drill_writes_nothing_to_a_writable_target_while_production_is_off(production, tmp_path):
     await production.set_target()
-    drill, before = production.restored(), await production.backups()
-    production.nursery.start_soon(production.owner.run, Clock())
+    files = set((tmp_path / "target").rglob("*"))
+    state = State.load(production.store.dump().chunks)
+    make_drill(state, production.names, Clock().now())
+    drill = Copy(tmp_path, production.nursery, state, epoch=1)
     drill.start()
+
+    assert await drill.permitted_streams(remedy="orchestr8 uninstall") == READING
+    with pytest.raises(TargetNotOwned, match="this cluster is a drill"):
+        await drill.set_target(take_over=True)
+    assert read_ownership(drill.store.view()) != OWNED and set((tmp_path / "target").rglob("*")) == files
+
+
+async def test_a_second_cluster_leaves_the_target_to_the_running_cluster(production):
+    await production.set_target()
+    second, before = production.restored(), await production.backups()
+    production.nursery.start_soon(production.owner.run, Clock())
+    second.start()
 
     async def has_answered():
         async with production.repository() as (restic, _):
@@ -137,18 +152,18 @@ async def test_a_drill_leaves_the_target_to_the_running_cluster(production):
         while not await has_answered():
             pass
     with pytest.raises(Conflict, match="add --take-over"):
-        await drill.set_target()
-    await drill.becomes(FOREIGN)
-    assert await drill.permitted_streams() == READING
+        await second.set_target()
+    await second.becomes(FOREIGN)
+    assert await second.permitted_streams() == READING
     assert await production.permitted_streams() == {each.name for each in STREAMS}
     assert await production.backups() == before and not list(unowned_target(production.store.view()))
-    (problem,) = unowned_target(drill.store.view())
-    assert problem.remedy.startswith(f"orchestr8 backup target set {drill.address} --take-over")
-    assert target.describe_target(drill.keeper)["ownership"]["remedy"] == problem.remedy
+    (problem,) = unowned_target(second.store.view())
+    assert problem.remedy.startswith(f"orchestr8 backup target set {second.address} --take-over")
+    assert target.describe_target(second.keeper)["ownership"]["remedy"] == problem.remedy
 
     with pytest.raises(TargetNotOwned), trio.fail_after(180):
         async with production.owner.writing(production.address):
-            assert (await drill.set_target(take_over=True))["ownership"] == PENDING
+            assert (await second.set_target(take_over=True))["ownership"] == PENDING
             await trio.sleep_forever()
     await production.becomes(FOREIGN)
 

@@ -34,7 +34,6 @@ from orchestr8.outbound.drill import DRILL_FILE, DrillHost, load_drill
 from orchestr8.pki import files
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator, host_name, host_port
-from orchestr8.util.settings_sources import as_toml
 
 _ROLES = ["master", "worker"]
 
@@ -53,8 +52,6 @@ def run_drill(options: MasterOptions, source: RestoreSource) -> None:
         with source.archive(keys) as file, lock.exclusive_state(directory):
             done = _restore_state(source, file, keys, directory, name, address, started_at)
             write_settings(options.file, name, done, directory)
-            text = as_toml("Written by `orchestr8 master init --drill`.", {"backup": {"enabled": False, "targets": []}})
-            files.write_private(options.file.with_suffix(".d") / "30-drill.toml", text.encode(), mode=0o644)
             files.write_private(directory / RESTORED_FROM, f"{source.label}\n".encode(), mode=0o644)
     settings, drill = config.load_master(options.file), load_drill()
     assert drill is not None
