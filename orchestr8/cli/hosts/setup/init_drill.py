@@ -10,6 +10,7 @@ import datetime as dt
 import random
 from pathlib import Path
 
+import click
 import msgspec
 import trio
 
@@ -40,6 +41,8 @@ _ROLES = ["master", "worker"]
 
 def run_drill(options: MasterOptions, source: RestoreSource) -> None:
     """Restore the cluster on this host, and report what came back. Raises Failure unless everything did."""
+    if source.at is not None:
+        raise click.UsageError("--drill cannot be combined with --at, which writes the old versions back to the bucket")
     started_at, directory, name = dt.datetime.now(dt.UTC), options.directory, options.name or host_name()
     resumes = _check_host(directory, source.label)
     keys = () if resumes else source.recovery_keys()

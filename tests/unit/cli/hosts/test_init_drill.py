@@ -6,6 +6,7 @@ import datetime as dt
 from pathlib import Path
 from types import SimpleNamespace
 
+import click
 import msgspec
 import pytest
 from click.testing import CliRunner
@@ -50,6 +51,11 @@ def test_a_host_of_a_cluster_is_refused(tmp_path, monkeypatch, file, text):
     (tmp_path / file).write_text(text)
     with pytest.raises(Failure, match="belongs to a cluster"):
         init_drill._check_host(tmp_path / "master", URL)
+
+
+def test_a_drill_never_reverts_the_bucket():
+    with pytest.raises(click.UsageError, match="--at"):
+        init_drill.run_drill(None, SimpleNamespace(at=NOW))
 
 
 def test_a_drills_host_takes_no_real_cluster(tmp_path, monkeypatch):
