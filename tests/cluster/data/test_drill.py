@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 FLOATING, NEIGHBOUR = "10.77.0.200", f"http://{CLIENT_ADDRESS}/"
 KINDS = "nodes,namespaces,deployments,cronjobs,ingresses,persistentvolumeclaims,clustersettings"
 _COUNTERS = """
-table inet seen {{ chain c {{ type filter hook prerouting priority -500; ip saddr {ip} {unless} counter; }}; }}
+table inet seen {{ chain c {{ type filter hook prerouting priority -500; ip saddr {ip} {match} counter; }}; }}
 table arp seen {{ chain c {{ type filter hook input priority 0; arp saddr ip {vip} ether saddr {mac} counter; }}; }}
 """
 _WEBHOOK = f"""
@@ -103,6 +103,12 @@ def start_production(production: Cluster, s3: MinioServer, target: str) -> None:
     options = ("--name=shop", "--host=shop.test", "--port=8080", "--volume=/uploads:64Mi", "--database=db")
     cli("deploy", "--image", container()["image"].replace("busybox", "web"), *options)
     cli("exec", "deploy/shop", "--", "sh", "-c", "echo photo >/uploads/file; sync")
+    wiki = {"image": container()["image"], "command": ["sleep", "9999"], "restart": "always", "stop_signal": "SIGKILL"}
+    wiki["volumes"] = ["./data:/data", "/etc/localtime:/etc/localtime:ro"]
+    (node,) = production.workers
+    node.write("/root/wiki/compose.yaml", json.dumps({"services": {"wiki": wiki}}))
+    node.run([ORCHESTR8, "deploy", "/root/wiki", "-n", "default"], timeout_seconds=400)
+    cli("exec", "deploy/wiki", "--", "sh", "-c", "echo page >/data/page; sync")
     cli("create", "cronjob", "mail", "--schedule=* * * * *", "--image", container()["image"], "--", "true")
     cli("notify", "add", "pager", f"{NEIGHBOUR}alerts")
     cli("notify", "add", "pulse", f"{NEIGHBOUR}pulse", "--heartbeat")
@@ -149,7 +155,7 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
 
         def reaches(address: str, port: int) -> bool:
             command = ("exec", "deploy/shop", "--", "sh", "-c", f"nc -w 3 {address} {port} </dev/null; echo status $?")
-            return "status 0" in spare.run(*command).stdout
+            return "status 0" in spare.run(*command, check=False).stdout
 
         target, m1, spare = s3.address_of("home", VERSIONED), lab["m1"], Spare(lab)
         start_production(production, s3, target)
@@ -165,12 +171,11 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
         m1.run(["nft", f"table inet cut {{ chain c {{ type filter hook output priority 0; {cut}; }}; }}"])
         mac = json.loads(spare.host.run(["ip", "-j", "link", "show", "eth0"]).stdout)[0]["address"]
         counters = functools.partial(_COUNTERS.format, ip=spare.host.ip, vip=FLOATING, mac=mac)
-        m1.run(["nft", counters(unless="")])
-        lab.outside(["nft", counters(unless=f"tcp dport != {s3.port}")])
+        m1.run(["nft", counters(match="")])
+        lab.outside(["nft", counters(match=f"ip daddr {CLIENT_ADDRESS} th dport != {s3.port}")])
         objects, versions = specs(), s3.versions(VERSIONED)
 
         printed = one_line(spare.run(*drill))
-        print(printed)
         assert re.search(r"cluster state: restored to \d{4}-\S+ \S+ UTC", printed)
         assert re.search(
             r"database db, claim default/db-\S+ restored backup .* archived WAL up to \S+ \S+ UTC", printed
@@ -180,6 +185,8 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
         assert "not tested: deployment default/agent, because it uses host namespaces" in printed
         assert re.search(r"the drill passed in \d+ min \d+ s", printed)
         assert spare.run("exec", "deploy/shop", "--", "cat", "/uploads/file").stdout == "photo\n"
+        assert spare.run("exec", "deploy/wiki", "--", "cat", "/data/page").stdout == "page\n"
+        assert spare.host.run(["test", "-e", "/root/wiki"], check=False).returncode  # `uninstall` would leave it
         assert "42" in spare.run("database", "shell", "db", "--", "-Atc", "select n from orders").stdout
         secrets = json.loads(spare.run("get", "secrets", "-n", "kube-system", "-o", "json").stdout)["items"]
         assert {"s3", "pager", "pulse"}.isdisjoint(each["metadata"]["name"] for each in secrets)
@@ -188,21 +195,19 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
         spare.reboot()
         spare.start("master")  # without the worker, and so without its firewall
         status = until("the drill is back", lambda: spare.run("status", check=False).stdout, holds=bool, seconds=120)
-        print(status)
         assert status.startswith("This cluster is a drill")
         spare.run("delete", "configmap", "orchestr8-drill", "-n", "kube-system", "--wait=false", check=False)
         spare.host.write("/root/hook", _WEBHOOK)
         spare.run("apply", "-f", "/root/hook")
-        assert "webhook" in one_line(spare.run("create", "quota", "q", "--hard=pods=99", check=False))
-        spare.start("worker")
-        until(
-            "the site runs",
-            lambda: spare.run("exec", "deploy/shop", "--", "true", check=False).returncode,
-            holds=lambda it: not it,
-            seconds=300,
-            step=2,
+        assert "a drill connects to no other host" in one_line(
+            spare.run("create", "quota", "q", "--hard=pods=99", check=False)
         )
-        assert reaches("db", 5432)
+        spare.start("worker")
+        until("the site reaches its database", lambda: reaches("db", 5432), holds=bool, seconds=300, step=2)
+        dial_target = ("bash", "-c", f"</dev/tcp/{CLIENT_ADDRESS}/{s3.port}")
+        spare.host.run(dial_target)
+        in_proxy = functools.partial(spare.run, "exec", "-n", "kube-system", "ingress-spare", "--", check=False)
+        until("the proxy is refused", lambda: in_proxy(*dial_target).stderr, holds=lambda it: "connect: Conn" in it)
         assert not reaches(m1.ip, 6443) and not reaches(FLOATING, 443) and not reaches(CLIENT_ADDRESS, s3.port)
         assert spare.host.run(["bash", "-c", f"</dev/tcp/{m1.ip}/443"], check=False).returncode
         spare.host.write("/root/pod", json.dumps(pod("escape", container(securityContext={"privileged": True}))))
@@ -210,7 +215,6 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
         for words in (("backup", "target", "set", target, "--take-over"), ("volume", "backup", claim)):
             assert "this cluster is a drill" in one_line(spare.run(*words, check=False))
         assert json.loads(spare.run("get", "cronjob", "mail", "-o", "json").stdout)["spec"]["suspend"]
-        print(spare.run("status").stdout)
 
         assert (counted_packets(on(m1)), counted_packets(lab.outside)) == (0, 0)
         assert specs() == objects and s3.versions(VERSIONED) == versions
@@ -220,10 +224,11 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
             [ORCHESTR8, *join.split(), "--name=other", "--data-dir=/root/other", "--config-dir=/root/other"],
             check=False,
         )
-        print(one_line(refused))
-        assert refused.returncode and "other" not in spare.run("get", "nodes").stdout
+        assert "closed the connection" in one_line(refused) and "other" not in spare.run("get", "nodes").stdout
         assert counted_packets(on(m1)), "the counter must see the drill's replies"
 
+        spare.host.run(["nft", "delete", "table", "inet", "o8drill"])
+        until("the table is back", lambda: on(spare.host)(["nft", "list", "tables"]), holds=lambda it: "o8drill" in it)
         spare.run("uninstall", "--all", "--force", "--yes")
         assert "o8drill" not in spare.host.run(["nft", "list", "tables"]).stdout
         assert spare.host.run(["test", "-e", "/etc/orchestr8"], check=False).returncode
