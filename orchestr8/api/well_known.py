@@ -97,6 +97,8 @@ DOCKER_CFG_SECRET = "kubernetes.io/dockercfg"
 DOCKER_CONFIG_JSON_SECRET = "kubernetes.io/dockerconfigjson"
 SERVICE_ACCOUNT_TOKEN_SECRET = "kubernetes.io/service-account-token"
 BOOTSTRAP_TOKEN_SECRET = "bootstrap.kubernetes.io/token"
+# Begins a warning of the API that every command and the dashboard (lib/api.js) show.
+REVOCATION_NOT_COPIED = "the access is revoked, but the backups do not have that change yet"
 DISK_FILLING_CONDITION = "DiskFilling"  # on a node that cannot keep a margin above its eviction thresholds
 READ_ONLY_VOLUME_CONDITION = "VolumeReadOnly"  # on a node, until it has mounted such a volume again
 DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem

@@ -153,7 +153,6 @@ class BackupManager:
             master=me, enabled=location.settings.enabled, directory=str(location.directory), since=clock.now()
         )
         self.keep = location.settings.keep
-        self.uploaded_digest = ""  # written by the task that copies the state to the backup target
         self._location = location
         self._target_copies: CopyStatus | None = None
         self._trust = trust

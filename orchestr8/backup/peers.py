@@ -43,7 +43,7 @@ class BackupPeers:
 
     def __init__(self, keeper: BackupManager, dial: Dial) -> None:
         self._manager = keeper
-        self._dial = dial
+        self.dial = dial
 
     def service(self) -> RpcService:
         return RpcService(FEATURES.handled_by(self._serve_features), LIST.handled_by(self._serve_list))
@@ -57,7 +57,7 @@ class BackupPeers:
             others[name] = MasterBackups(master=name, problem=f"{name} is not responding")
             with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS):
                 try:
-                    async with self._dial(address) as connection:
+                    async with self.dial(address) as connection:
                         others[name] = await LIST.call(connection, None)
                 except Orchestr8Error as error:
                     others[name] = MasterBackups(master=name, problem=error.message)

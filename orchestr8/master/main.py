@@ -41,6 +41,7 @@ from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
 from orchestr8.master.audit.search import AuditSearch
+from orchestr8.master.cluster_backups.revocations import RevocationGuard
 from orchestr8.master.cluster_backups.route import BackupHandler
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams
 from orchestr8.master.context import MasterContext
@@ -341,7 +342,9 @@ def _backups(
     )
     peers = BackupPeers(manager, lambda address: connect(context.network, address, rpc_service))
     rpc_service.include(peers.service())
-    return BackupHandler(manager, peers, context.names, context.clock)
+    backups = BackupHandler(manager, peers, context.names, context.clock)
+    rpc_service.include(backups.copier.service())
+    return backups
 
 
 def _api_deps(
@@ -417,6 +420,7 @@ def _api_deps(
         wait_for_rules=nodes.rules.wait_for_namespace,
         before_update=snapshot_before_update,
         check_restart=functools.partial(check_restart, trio.Semaphore(limits.WHATIF_AT_ONCE)),
+        watch_revocations=RevocationGuard(store, backups.copier.copy_now).watch if backups is not None else None,
         executor=FairExecutor(context.clock.processor_seconds),
     )
 

@@ -18,7 +18,9 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8 import __version__
+from orchestr8.api.well_known import REVOCATION_NOT_COPIED
 from orchestr8.cli.output.failures import DENIED, Failure
+from orchestr8.cli.output.printing import print_warnings
 from orchestr8.client.access import Access, ssl_context, was_closed
 from orchestr8.client.failures import from_response, no_answer
 from orchestr8.errors import BadRequest, MasterReplaced, Unauthenticated, Unavailable
@@ -92,7 +94,12 @@ class ApiClient:
         Raises OutcomeUnknown if a write gets no response.
         """
         response = self._start_request(method, path, body, content_type, accept)
-        return ApiResponse(response.status, self._read_body(method, response), _warnings(response))
+        warnings = _warnings(response)
+        # Many commands can revoke access, and most of them show no warnings.
+        urgent = [each for each in warnings if each.startswith(REVOCATION_NOT_COPIED)]
+        print_warnings(urgent)
+        others = tuple(each for each in warnings if each not in urgent)
+        return ApiResponse(response.status, self._read_body(method, response), others)
 
     def _read_body(self, method: str, response: HTTPResponse) -> bytes:
         try:

@@ -1,6 +1,7 @@
 // Sends API requests as the user. A session consists of a cookie and a key (see logins.py); this module adds the key.
 
 import { waitForRelease } from "./pointer.js";
+import { announce } from "./widgets.js";
 
 export const KEY = "orchestr8.key";
 const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
@@ -12,6 +13,7 @@ const PATCHES = {
 };
 // Reads that a master can serve from its own cache, so that they work without a quorum.
 const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/(why|reach|revisions))\//;
+const NOT_COPIED = "the access is revoked, but the backups do not have that change yet"; // see well_known.py
 
 /** A failed request. `status` is 0 if there was no response. `body` is the API's Status object. */
 export class ApiError extends Error {
@@ -38,6 +40,12 @@ export async function send(path, options) {
   } catch (error) {
     if (error.name === "AbortError") throw error;
     throw new ApiError(0, "The master is not responding.");
+  }
+  if (response.headers.get("warning")?.includes(NOT_COPIED)) {
+    announce(
+      "The access is revoked, but the backups do not have that change yet, so a restore would undo it.",
+      "warn pinned",
+    );
   }
   if (response.ok) return response;
   const body = await response.json().catch(() => null);

@@ -2,7 +2,7 @@
 
 import { byId, clean, fill, h } from "./dom.js";
 
-const TOAST_MS = { bad: 15_000, other: 6_000 };
+const TOAST_MS = { bad: 15_000, "warn pinned": 15_000, other: 6_000 };
 let ids = 0;
 let toastTimer;
 
@@ -74,10 +74,14 @@ export function quote(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${String(word).replaceAll("'", "'\\''")}'`;
 }
 
-/** Shows a toast in the page's live region, which screen readers announce. The tone "spoken" is not visible. */
+/**
+ * Shows a toast in the page's live region, which screen readers announce. The tone "spoken" is not visible. The tone
+ * "warn pinned" qualifies a success, so the report of that success does not replace it.
+ */
 export function announce(text, tone = "ok") {
   const line = byId("said", HTMLElement);
-  if (tone === "spoken" && line.querySelector(".toast")) return void line.append(h("span", { class: "sr-only" }, text));
+  const isCovered = tone === "spoken" ? line.querySelector(".toast") : tone === "ok" && line.querySelector(".pinned");
+  if (isCovered) return void line.append(h("span", { class: "sr-only" }, text));
   fill(line, h("span", { class: tone === "spoken" ? "sr-only" : `toast ${tone}` }, text));
   clearTimeout(toastTimer);
   toastTimer = setTimeout(() => fill(line), TOAST_MS[tone] ?? TOAST_MS.other);

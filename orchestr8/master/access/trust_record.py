@@ -48,7 +48,10 @@ class RecordStore(Protocol):
 
 def read(view: View) -> Record:
     """Return the record. If it is missing or damaged, return an empty one, which the masters refill from disk."""
-    secret = view.get(Secret, KEY.namespace, KEY.name)
+    return record_in(view.get(Secret, KEY.namespace, KEY.name))
+
+
+def record_in(secret: Secret | None) -> Record:
     try:
         return msgspec.json.decode(secret.data.get(_FIELD, b""), type=Record) if secret is not None else Record()
     except ValueError:

@@ -178,6 +178,7 @@ class ApiDeps(FeatureDeps):
     - ``routes`` serve /orchestr8/v1/NAME (own_routes.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
       nothing to do.
+    - ``watch_revocations`` is called before a client's write (cluster_backups/revocations.py).
     - ``check_restart`` raises an error if pods would not start again (whatif/restarts.py). Call it before stopping any.
     - ``executor`` queues the requests of clients and background jobs. Without it, each handler has its own.
     - ``oidc`` verifies the tokens of single sign-on providers. ``verifier`` already includes it.
@@ -206,6 +207,7 @@ class ApiDeps(FeatureDeps):
     connections: ConnectionPool = field(default_factory=ConnectionPool)
     before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None
     check_restart: Callable[[ApiDeps, PlannedRestart], Awaitable[None]] = field(default=_allow_restart)
+    watch_revocations: Callable[[Identity, str], Callable[[], Awaitable[str]] | None] | None = None
     executor: FairExecutor | None = None
     oidc: OidcAuthenticator | None = None
     history: ObjectHistory | None = None

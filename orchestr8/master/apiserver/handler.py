@@ -110,6 +110,7 @@ class ApiHandler:
         started = trio.current_time()
         target: ResourceTarget | None = None
         warnings = RequestWarnings()
+        confirm_revocation = None
         is_nested = inner and (outer := current_budget.get()) is not None and outer.is_open
         try:
             self._reject_if_replaced(request)
@@ -134,6 +135,8 @@ class ApiHandler:
                 is_long_running = target is not None and is_stream(request, target)
                 if (timeout := request.query.text("timeout")) and not is_long_running and not is_aggregated:
                     deadline.shorten(timeout)
+                if not inner and request.method not in ("GET", "HEAD") and (watch := self._deps.watch_revocations):
+                    confirm_revocation = watch(identity, target.kind.kind if target is not None else "")
                 if is_nested:
                     response = await self._dispatch(request, target, is_aggregated)
                 else:
@@ -148,6 +151,9 @@ class ApiHandler:
                     response = with_headers(response, warning_headers((target.kind.deprecation,)))
                 if accepts_stale(request):
                     response = with_staleness(response, self._deps.staleness_fn(), self._deps.store.revision)
+            # This wait has its own limit. The write has succeeded, so the request must not time out any more.
+            if confirm_revocation is not None and (warning := await confirm_revocation()):
+                warnings.texts.append(warning)
         except Orchestr8Error as error:
             response = error_response(error, target.status_subject if target is not None else NO_SUBJECT)
         except Exception as error:  # noqa: BLE001 - see the module docstring

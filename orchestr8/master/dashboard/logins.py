@@ -27,21 +27,17 @@ from orchestr8.errors import Unauthenticated
 from orchestr8.master.access import service_accounts
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.fairness.budget import account_of
+from orchestr8.master.state.record_keys import LOGOUTS
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.ca import base64url
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import PeerCertificate
-from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update
 from orchestr8.store.view import View
 
 if TYPE_CHECKING:
     from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
-
-# Maps a login ID to the entry's expiry and a hash of the user. When there are too many of those, it maps a hash of the
-# user or account to the entry's expiry and a cutoff: every login that started by then is logged out.
-LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")
 
 
 class IdTokenUser(msgspec.Struct, frozen=True):
@@ -105,6 +101,11 @@ def start_time(user: str, view: View, now: dt.datetime) -> float:
 
 
 def _logouts(view: View) -> Mapping[str, str]:
+    """Return the record of logouts, which maps a login ID to the entry's expiry and a hash of the user.
+
+    When there are too many of those, it maps a hash of the user or account to the entry's expiry and a cutoff: every
+    login that started by then is logged out.
+    """
     stored = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name)
     return stored.data if stored is not None else {}
 

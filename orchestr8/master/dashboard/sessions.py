@@ -32,6 +32,7 @@ from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.dashboard import files, logins
 from orchestr8.master.dashboard.logins import BrowserLogin, IdTokenUser, LoginLinks
 from orchestr8.master.state.protocols import AskMasters
+from orchestr8.master.state.record_keys import LOGOUTS
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.ca import base64url
 from orchestr8.rpc.methods import RpcCall
@@ -210,7 +211,7 @@ class BrowserSessions:
             view, now = deps.store.view(), self._now()
             with attempts:
                 plan = logins.plan_logout(login, user, view, now)
-                for txn in transactions(view, logins.LOGOUTS, plan, now, deps.names):
+                for txn in transactions(view, LOGOUTS, plan, now, deps.names):
                     await deps.store.propose(txn)
                 return
 

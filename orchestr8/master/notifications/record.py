@@ -16,12 +16,11 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel, channels
-from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
+from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, NOTIFIED_PREFIX
 from orchestr8.problems import Severity
 from orchestr8.store.command import Key, Put
 from orchestr8.store.view import View
 
-_PREFIX = "orchestr8-notified-"
 _FIELD = "record.json"
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 
@@ -59,19 +58,21 @@ class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="came
 
 
 def key_of(channel: Channel) -> Key:
-    return Key("ConfigMap", CLUSTER_NAMESPACE, _PREFIX + channel.uid)
+    return Key("ConfigMap", CLUSTER_NAMESPACE, NOTIFIED_PREFIX + channel.uid)
 
 
 def orphaned_keys(view: View) -> list[Key]:
     """Return the records and the owners of channels that no longer exist."""
-    prefixes = (_PREFIX, CHANNEL_OWNER_PREFIX)
+    prefixes = (NOTIFIED_PREFIX, CHANNEL_OWNER_PREFIX)
     kept = {prefix + channel.uid for channel in channels(view) for prefix in prefixes}
     stored = view.stored_list("ConfigMap", CLUSTER_NAMESPACE)
     return [each.key for each in stored if each.name.startswith(prefixes) and each.name not in kept]
 
 
 def stored_keys(view: View) -> list[Key]:
-    return [each.key for each in view.stored_list("ConfigMap", CLUSTER_NAMESPACE) if each.name.startswith(_PREFIX)]
+    return [
+        each.key for each in view.stored_list("ConfigMap", CLUSTER_NAMESPACE) if each.name.startswith(NOTIFIED_PREFIX)
+    ]
 
 
 def read(view: View, channel: Channel) -> NotificationRecord:
