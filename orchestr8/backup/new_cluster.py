@@ -51,6 +51,14 @@ class NewCluster:
     aside: Path | None
 
 
+@dataclass(frozen=True, slots=True)
+class NewKeys:
+    """Replaces the keys of a backup. Unlike after a rotation, the cluster keeps no trace of its former CAs."""
+
+    authority: ca.Authority
+    recovery_key: RecoveryKey
+
+
 def holds_data(directory: Path) -> bool:
     """Return whether a master has been set up in ``directory``. This call blocks."""
     return any((directory / part).is_dir() and any((directory / part).iterdir()) for part in (_PKI, _RAFT))
@@ -64,6 +72,7 @@ async def restore_into_new_cluster(
     address: str | None,
     *,
     force: bool,
+    new_keys: NewKeys | None = None,
     now: dt.datetime,
     rng: random.Random,
     adjust: Callable[[State], None] = lambda _state: None,
@@ -84,7 +93,7 @@ async def restore_into_new_cluster(
     state.begin_new_history()
     new = directory / _NEW
     try:
-        encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, rng)
+        encryption = await trio.to_thread.run_sync(_prepare, new, verified, keys, new_keys, rng)
         async with DirectoryDisk(new / _RAFT) as plain:
             disk = EncryptedDisk(plain, encryption)
             await foundings.prepare(disk, _founding(verified, name, members, now, rng), state)
@@ -119,13 +128,19 @@ def _founding(verified: Verified, name: str, members: dict[str, str], now: dt.da
     return foundings.new_history(name, members[name], invited, epoch=epoch, index=_INDEX, term=_TERM, random=rng)
 
 
-def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], rng: random.Random) -> EncryptionKeys:
+def _prepare(
+    new: Path, verified: Verified, keys: Sequence[RecoveryKey], new_keys: NewKeys | None, rng: random.Random
+) -> EncryptionKeys:
     remove_tree(new, ignore_errors=True)
-    sealing = [each for each in keys if each.id == verified.header.key_id]
-    files.save_authority(new / _PKI, ca.load(verified.contents.ca_pem, verified.contents.ca_key_pem))
-    if verified.contents.authorities:
-        authorities.save(new / _PKI, authorities.decode(verified.contents.authorities))
-    recovery_keys.save(new / _PKI, [*sealing, *keys])
+    if new_keys is not None:
+        files.save_authority(new / _PKI, new_keys.authority)
+        recovery_keys.save(new / _PKI, [new_keys.recovery_key])
+    else:
+        sealing = [each for each in keys if each.id == verified.header.key_id]
+        files.save_authority(new / _PKI, ca.load(verified.contents.ca_pem, verified.contents.ca_key_pem))
+        if verified.contents.authorities:
+            authorities.save(new / _PKI, authorities.decode(verified.contents.authorities))
+        recovery_keys.save(new / _PKI, [*sealing, *keys])
     encryption = EncryptionKeys(new / _PKI, rng)
     encryption.ensure_generation(FIRST)
     return encryption

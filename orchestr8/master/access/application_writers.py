@@ -52,6 +52,13 @@ def sealed_writer(view: View, app: Application) -> ApplicationWriter | None:
     return msgspec.json.decode(text, type=ApplicationWriter) if is_valid else None
 
 
+def resealed(view: View, app: Application) -> Application:
+    """Seal the writer under a new recovery key. The caller must have checked the old seal."""
+    text = app.status.writer.partition(" ")[2]
+    seal = _seal(view, app, text, is_deletion=app.obj.metadata.deletion_timestamp is not None)
+    return app.with_status(msgspec.structs.replace(app.status, writer=f"{seal} {text}"))
+
+
 def _seal(view: View, app: Application, writer: str, *, is_deletion: bool) -> str:
     key, request = shared_key(view), None if is_deletion else (app.generation, app.spec)
     message = msgspec.json.encode(("application", app.obj.metadata.uid, request, writer), order="sorted")

@@ -58,6 +58,10 @@ def record_in(secret: Secret | None) -> Record:
         return Record()
 
 
+def with_record(secret: Secret, record: Record) -> Secret:
+    return msgspec.structs.replace(secret, data={_FIELD: msgspec.json.encode(record)})
+
+
 async def update(store: RecordStore, change: Callable[[Record], Record], clock: Clock, names: NameGenerator) -> Record:
     """Apply ``change`` to the latest record, store the result and return it. Retry on conflicts."""
     attempts = Attempts(
@@ -78,5 +82,4 @@ async def update(store: RecordStore, change: Callable[[Record], Record], clock: 
 def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:
     metadata = ObjectMeta(name=KEY.name, namespace=KEY.namespace, uid=uid, creation_timestamp=to_seconds(now))
     before = view.get(Secret, KEY.namespace, KEY.name) or Secret(metadata=metadata, type=_TYPE)
-    after = msgspec.structs.replace(before, data={_FIELD: msgspec.json.encode(record)})
-    return Txn(f"certificates-{uid}", (unchanged(before),), (put(after),))
+    return Txn(f"certificates-{uid}", (unchanged(before),), (put(with_record(before, record)),))

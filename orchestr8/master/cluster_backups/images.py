@@ -23,6 +23,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_rules import image_backups as rules
 from orchestr8.master.volume_rules.backup_target import put_settings, target_repository
+from orchestr8.master.volume_rules.former_targets import repositories_to_search
 from orchestr8.master.volume_rules.image_backups import RECORD_FIELD, RECORD_KEY, ImageBackupRecord, ImageJob
 from orchestr8.rpc.methods import Params, Received, RpcStream
 from orchestr8.store.command import ABSENT, Compare
@@ -52,15 +53,32 @@ async def _perform(deps: FeatureDeps, job: ImageJob, run: StartedJob) -> None:
 
 async def _copy(deps: FeatureDeps, node: str, action: str, image: LoadedImage) -> None:
     address = rules.read_image_record(deps.store.view()).address
-    method = image_rpc.IMAGE_BACKUP_RESTORE if action == "restore" else image_rpc.IMAGE_BACKUP_CREATE
     try:
-        repository = target_repository(deps.store.view(), IMAGE_REPOSITORY)
-        await _call(deps, node, method, ImageBackupRequest(repository=repository, blobs=image.spec.blobs))
+        if action == "restore":
+            address = await _restore(deps, node, image)  # an image from a former target still needs its backup
+        else:
+            repository = target_repository(deps.store.view(), IMAGE_REPOSITORY)
+            request = ImageBackupRequest(repository=repository, blobs=image.spec.blobs)
+            await _call(deps, node, image_rpc.IMAGE_BACKUP_CREATE, request)
     except Orchestr8Error as error:
         failure = f"node {node} cannot {action} the image: {error.message[:_ERROR_CHARS]}"
         await _update_record(deps, address, lambda record: rules.with_outcome(record, image, failure, deps.clock.now()))
         raise
     await _update_record(deps, address, lambda record: rules.with_outcome(record, image, "", deps.clock.now()))
+
+
+async def _restore(deps: FeatureDeps, node: str, image: LoadedImage) -> str:
+    """Return the address of the target that had the image."""
+    errors = []
+    for repository in repositories_to_search(deps.store.view(), IMAGE_REPOSITORY, image):
+        request = ImageBackupRequest(repository=repository, blobs=image.spec.blobs)
+        try:
+            await _call(deps, node, image_rpc.IMAGE_BACKUP_RESTORE, request)
+        except Orchestr8Error as error:
+            errors.append(error)
+        else:
+            return repository.address
+    raise errors[-1]
 
 
 async def _prune(deps: FeatureDeps, node: str) -> None:

@@ -112,7 +112,7 @@ def _last_operation_revision(view: View) -> int:
     return max((int(each.obj.metadata.resource_version or 0) for each in ended), default=0)
 
 
-def _backed_up_volumes(view: View) -> list[tuple[str, str, bool]]:
+def _backed_up_volumes(view: View) -> list[tuple[str, str, bool, str]]:
     """Return the volumes that may have backups. A rescued claim changes the result, just as its deletion did."""
 
     def is_claimed(volume: PersistentVolume) -> bool:
@@ -120,7 +120,9 @@ def _backed_up_volumes(view: View) -> list[tuple[str, str, bool]]:
         return claim is not None and claim.metadata.deletion_timestamp is None
 
     volumes = (each for each in view.list(PersistentVolume) if read_backup_status(each).last or earlier_uids(each))
-    return sorted((each.metadata.uid, node_of(each), is_claimed(each)) for each in volumes)
+    return sorted(
+        (each.metadata.uid, node_of(each), is_claimed(each), read_backup_status(each).target) for each in volumes
+    )
 
 
 class TargetCopier:

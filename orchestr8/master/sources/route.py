@@ -118,7 +118,8 @@ async def store_source(
 ) -> dict[str, Any]:
     """Add or replace a source that acts as the user. ``describe`` gets the existing one.
 
-    An application keeps its webhook, because its command is repeated for every change of an option.
+    An application keeps its webhook, because its command is repeated for every change of an option. After
+    `--replace-keys`, it has none.
     """
     _require_writer(deps.store.view(), user, namespace)
     owner, token = new_owner(user, deps.store.view(), deps.clock.now()), deps.names.uid().replace("-", "")
@@ -133,7 +134,7 @@ async def store_source(
             id=deps.names.uid(),
             spec=spec,
             owner=owner,
-            webhook_digest=before.webhook_digest if before and application else _digest(token),
+            webhook_digest=(before.webhook_digest if before and application else "") or _digest(token),
             requested=1,
             status=SourceStatus(objects=old.objects, jobs=old.jobs, tools=old.tools),
             application=application,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hmac
 import io
+import re
 import zlib
 from typing import TypeVar
 
@@ -13,13 +14,15 @@ import trio
 
 from orchestr8.backup import encryption
 from orchestr8.backup.key_sync import shared_key
-from orchestr8.errors import Unavailable
+from orchestr8.backup.recovery_keys import RecoveryKey
+from orchestr8.errors import CorruptState, Unavailable
 from orchestr8.master.state.protocols import StateReader
 from orchestr8.store.view import View
 
 T = TypeVar("T")
 _KEY_SECONDS, _POLL_SECONDS = 10.0, 0.1
 _COMPRESSED = b"x"  # the first byte of zlib's format, with which no JSON starts
+_CONCEALED = re.compile(rb"bzhiYWNrdXAA[A-Za-z0-9+/]+={0,2}")  # begins with encryption.MAGIC in base64
 _NAME = "the content of the operation"
 
 
@@ -35,21 +38,46 @@ def conceal(view: View, value: object, nonce: str, *, compress: bool = False) ->
 
     ``compress`` is for values that can be large.
     """
-    key, plain = _key(view), msgspec.json.encode(value)
-    plain = zlib.compress(plain) if compress else plain
-    salt = hmac.digest(key, nonce.encode() + plain, "sha256")
-    return base64.b64encode(b"".join(encryption.seal(key, salt, salt, [plain]))).decode()
+    return _encrypt(_key(view), msgspec.json.encode(value), nonce.encode(), compress=compress).decode()
 
 
 def reveal(view: View, text: str, cls: type[T]) -> T:
     """Return the value that ``conceal`` encrypted. Raises CorruptState."""
+    return msgspec.json.decode(_decrypt(_key(view), text.encode())[0], type=cls)
+
+
+def reconcealed(document: bytes, old: RecoveryKey, new: RecoveryKey) -> bytes:
+    """Return JSON with its concealed values, and those inside them, encrypted under another recovery key."""
+
+    def convert(found: re.Match[bytes]) -> bytes:
+        try:
+            plain, is_compressed = _decrypt(_derive(old), found[0])
+        except (CorruptState, ValueError):  # a user's text that only looks like ours
+            return found[0]
+        return _encrypt(_derive(new), reconcealed(plain, old, new), found[0], compress=is_compressed)
+
+    return _CONCEALED.sub(convert, document)
+
+
+def _encrypt(key: bytes, plain: bytes, nonce: bytes, *, compress: bool) -> bytes:
+    plain = zlib.compress(plain) if compress else plain
+    salt = hmac.digest(key, nonce + plain, "sha256")
+    return base64.b64encode(b"".join(encryption.seal(key, salt, salt, [plain])))
+
+
+def _decrypt(key: bytes, text: bytes) -> tuple[bytes, bool]:
+    """Return the JSON, and whether it was compressed."""
     file = io.BytesIO(base64.b64decode(text))
     salt = encryption.header(file, _NAME)
-    plain = b"".join(encryption.unseal(_key(view), salt, file, _NAME))
-    return msgspec.json.decode(zlib.decompress(plain) if plain.startswith(_COMPRESSED) else plain, type=cls)
+    plain = b"".join(encryption.unseal(key, salt, file, _NAME))
+    return (zlib.decompress(plain), True) if plain.startswith(_COMPRESSED) else (plain, False)
 
 
 def _key(view: View) -> bytes:
     if (key := shared_key(view)) is None:
         raise Unavailable("the masters have not shared the recovery key yet: try again in a moment")
+    return _derive(key)
+
+
+def _derive(key: RecoveryKey) -> bytes:
     return hmac.digest(key.secret, b"orchestr8 operation", "sha256")
