@@ -23,7 +23,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_rules import image_backups as rules
 from orchestr8.master.volume_rules.backup_target import put_settings, target_repository
-from orchestr8.master.volume_rules.former_targets import repositories_to_search
+from orchestr8.master.volume_rules.former_targets import former_repositories
 from orchestr8.master.volume_rules.image_backups import RECORD_FIELD, RECORD_KEY, ImageBackupRecord, ImageJob
 from orchestr8.rpc.methods import Params, Received, RpcStream
 from orchestr8.store.command import ABSENT, Compare
@@ -69,8 +69,8 @@ async def _copy(deps: FeatureDeps, node: str, action: str, image: LoadedImage) -
 
 async def _restore(deps: FeatureDeps, node: str, image: LoadedImage) -> str:
     """Return the address of the target that had the image."""
-    errors = []
-    for repository in repositories_to_search(deps.store.view(), IMAGE_REPOSITORY, image):
+    current, errors = target_repository(deps.store.view(), IMAGE_REPOSITORY), []
+    for repository in (current, *former_repositories(deps.store.view(), current, image)):
         request = ImageBackupRequest(repository=repository, blobs=image.spec.blobs)
         try:
             await _call(deps, node, image_rpc.IMAGE_BACKUP_RESTORE, request)

@@ -14,11 +14,13 @@ import msgspec
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import Object
+from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
 from orchestr8.backup import key_sync, recovery_keys
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
-from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.store.view import View
 
 FORMER_FIELD = "formerTargets"  # in the recovery key's Secret, newest first
@@ -53,17 +55,30 @@ def former_targets(view: View) -> list[FormerTarget]:
         return []
 
 
-def repositories_to_search(view: View, path: str, subject: Object) -> list[Repository]:
-    """Return the repositories that may have a volume's or an image's backups, newest first.
-
-    Raises BadRequest or Unavailable.
-    """
-    current, created_at = target_repository(view, path), subject.metadata.creation_timestamp
-    repositories = [current]
+def former_repositories(view: View, current: Repository, subject: Object) -> list[Repository]:
+    """Return the repositories before ``current`` that may have a volume's or an image's backups, newest first."""
+    created_at, repositories = subject.metadata.creation_timestamp, []
     for each in former_targets(view):
         # The keys of another target are not for this server.
         is_beside = each.address != current.address and _split(each.address) == _split(current.address)
         if is_beside and (created_at is None or created_at <= each.until):
-            password = repository_password(recovery_keys.parse(each.key).secret, path)
+            password = repository_password(recovery_keys.parse(each.key).secret, current.path)
             repositories.append(msgspec.structs.replace(current, address=each.address, password=password))
     return repositories
+
+
+def repository_in_use(view: View, current: Repository) -> Repository:
+    """Return a claim's former repository while its volume waits to be restored from there, and otherwise ``current``.
+
+    Such a volume is not backed up, so nothing writes to the former repository.
+    """
+    match current.path.split("/"):
+        case ["volumes", namespace, name] if claim := view.get(PersistentVolumeClaim, namespace, name):
+            volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
+        case _:
+            return current
+    if volume is None or RESTORE_PENDING not in volume.metadata.annotations:
+        return current
+    status, former = read_backup_status(volume), former_repositories(view, current, volume)
+    recorded = [each for each in (current, *former) if status.last and each.address == status.target]
+    return (recorded or former or [current])[0]
