@@ -23,7 +23,7 @@ from orchestr8.cli.access.local_master import RESTORED_FROM, ROOT_USER
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.recovery_key import print_recovery_key
 from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.cluster_backups import key_replacement
 from orchestr8.master.cluster_backups.key_replacement import OwnerTasks
 from orchestr8.master.volume_rules.backup_target import read_target
@@ -125,7 +125,8 @@ def await_first_copy(cluster: Cluster) -> None:
         time.sleep(_POLL_SECONDS)
 
 
-def wrong_address_advice(address: str, key: RecoveryKey) -> str:
+def wrong_address_advice(error: Orchestr8Error, address: str, key: RecoveryKey) -> str:
     """Return advice for a key that does not open the target, or ""."""
     own = address_for_key(address, key)
-    return "" if own == address else f"if this key came from --replace-keys, pass --restore {quote(own)}"
+    is_likely = own != address and "another recovery key" in error.message
+    return f"If this key came from --replace-keys, pass --restore {quote(own)}" if is_likely else ""
