@@ -77,18 +77,21 @@ async def restore_into_new_cluster(
     rng: random.Random,
     adjust: Callable[[State], None] = lambda _state: None,
     replaces: str = "",
+    invites: bool = True,
 ) -> NewCluster:
     """Restore the backup in ``file`` as a new cluster whose only voter is ``name``.
 
     ``directory`` is the master's state directory, which must not be in use. ``address`` is this master's ``host:port``,
     or None to use the address in the backup. With ``force``, existing data is moved aside. Raises Conflict, BadRequest,
     CorruptState or OSError, in which case ``directory`` is unchanged. ``adjust`` may change the state first.
-    The master ``replaces`` is not invited, because this one takes its place under another name.
+    The master ``replaces`` is not invited, because this one takes its place under another name. Without
+    ``invites``, no master is.
     """
     if not force and await trio.to_thread.run_sync(holds_data, directory):
         raise Conflict(f"{directory} contains a master's data: use --force to move it aside and continue")
     verified, state = await trio.to_thread.run_sync(archive.load, file, tuple(keys))
     members = {each: at for each, at in addresses(verified, name, address).items() if each == name or each != replaces}
+    members = members if invites else {name: members[name]}
     adjust(state)
     state.begin_new_history()
     new = directory / _NEW

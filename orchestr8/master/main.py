@@ -47,6 +47,7 @@ from orchestr8.master.cluster_backups.target_owner import GuardedStreams
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
+from orchestr8.master.drill import closed_if_drill
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
@@ -176,7 +177,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 probe_worker=is_worker_listening,
                 check_program=check_program,
             )
-            await serve_master(settings, context, tls.trust, lifetime, api=api)
+            await serve_master(settings, closed_if_drill(context), tls.trust, lifetime, api=api)
 
     with exclusive_state(data_dir):
         async with trio.open_nursery() as nursery:

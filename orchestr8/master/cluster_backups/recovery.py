@@ -16,7 +16,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.images.loaded_image import LoadedImage, LoadedImageStatus
 from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_locally_provisioned
+from orchestr8.api.storage.volume import RESTORE_PENDING, SAME_INSTANT, PersistentVolume, is_locally_provisioned
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.backup import archive
 from orchestr8.backup.cluster_repository import STATE_FILE
@@ -77,7 +77,7 @@ def await_target(state: State) -> bool:
     return bool(writes)
 
 
-def request_volume_restores(state: State) -> None:
+def request_volume_restores(state: State, *, same_instant: bool = False) -> None:
     """Ask the leader to restore every volume that we provision, except the temporary copy of a trial restore."""
     for volume in state.view().list(PersistentVolume):
         claim = claim_of(state.view(), volume)
@@ -87,7 +87,7 @@ def request_volume_restores(state: State) -> None:
             if each.kind == claim.kind
         )
         if is_locally_provisioned(volume) and not is_trial:
-            annotations = {**volume.metadata.annotations, RESTORE_PENDING: "latest"}
+            annotations = {**volume.metadata.annotations, RESTORE_PENDING: SAME_INSTANT if same_instant else "latest"}
             marked = with_metadata(volume, annotations=annotations)
             apply_writes(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
 

@@ -39,10 +39,11 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.cluster_backups import target
-from orchestr8.master.cluster_backups.target_copies import keep_target_copies
+from orchestr8.master.cluster_backups.target_copies import TargetCopier
 from orchestr8.master.cluster_backups.target_lock import LockKeeper
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.cluster_backups.volume_changes import describe_volume_changes
+from orchestr8.master.state.drill_record import DRILL_CAUSE, DRILL_REMEDY, is_drill
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
@@ -60,6 +61,7 @@ class BackupHandler:
     def __init__(self, keeper: BackupManager, peers: BackupPeers, names: NameGenerator, clock: Clock) -> None:
         self.keeper = keeper
         self.owner = TargetOwner(keeper, names)
+        self.copier = TargetCopier(keeper, self.owner, peers.dial, clock)
         self._clock = clock
         self._peers = peers
         self._names = names
@@ -69,7 +71,7 @@ class BackupHandler:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.keeper.run)
             nursery.start_soon(self.owner.run, self._clock)
-            nursery.start_soon(keep_target_copies, self.keeper, self.owner, self._clock)
+            nursery.start_soon(self.copier.run)
             nursery.start_soon(LockKeeper(self.keeper, self.owner, self._names, self._clock).run)
 
     async def answer(self, _deps: FeatureDeps, call: Call) -> Response | StreamResponse:
@@ -79,6 +81,8 @@ class BackupHandler:
             raise Forbidden(
                 f'User "{call.identity.user}" may not access backups: they contain all secrets of the cluster'
             )
+        if request.method != "GET" and is_drill(self.keeper.store.view()):
+            raise Forbidden(f"{DRILL_CAUSE}. Next: {DRILL_REMEDY}")
         if call.rest[:1] == ["target"]:
             return await self._answer_target(request, call.rest[1:])
         match request.method, call.rest:
@@ -114,7 +118,8 @@ class BackupHandler:
     async def _answer_target(self, request: Request, rest: list[str]) -> Response | StreamResponse:
         match request.method, rest:
             case "GET", []:
-                return json_response(target.describe_target(self.keeper))
+                is_current = await self.copier.is_current()
+                return json_response({**target.describe_target(self.keeper), "isCurrent": is_current})
             case "POST", ["set"]:
                 params = request.json(target.TargetParams)
                 return _progress_response(

@@ -19,7 +19,6 @@ from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
 from orchestr8.errors import BadRequest, Conflict, Unavailable
-from orchestr8.master.cluster_backups.target_copies import recovery_digest
 from orchestr8.master.cluster_backups.target_lock import (
     NOT_S3,
     TURNED_OFF,
@@ -58,20 +57,15 @@ class TargetParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", fo
 
 
 def describe_target(keeper: BackupManager) -> dict[str, Any]:
-    """Return the target, and the result of this master's last attempt to copy the cluster state there.
-
-    ``isCurrent`` means that this master has uploaded a state that knows every backed-up volume. Only the leader tries.
-    """
+    """Return the target, and the result of this master's last attempt to copy the cluster state there."""
     target = read_target(keeper.store.view())
     copies = (each for each in keeper.status.copies if target and each.target == target.address)
-    is_current = bool(target) and keeper.uploaded_digest == recovery_digest(keeper.store.view())
     ownership = read_ownership(keeper.store.view())
     cause, remedy = ("", "") if ownership == OWNED else explain_ownership(target, ownership)
     return {
         "target": target,
         "master": keeper.me,
         "copies": next(copies, None),
-        "isCurrent": is_current,
         "ownership": {"state": ownership, "cause": cause, "remedy": remedy},
         "lock": _describe_lock(target, read_lock(keeper.store.view())) if target else None,
     }

@@ -28,6 +28,7 @@ from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.state.drill_record import is_drill
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.protocols import AskMasters
 from orchestr8.master.status import report as status
@@ -303,6 +304,8 @@ class ClusterStatus:
             raft, members, measured.progress, view, measured.usage, now, known, self._first_seen, measured.is_up
         )
         result["encryption"] = measured.encryption
+        if is_drill(view):
+            result["drill"] = True
         if self._backups is not None:
             result["backup"] = backup_summary(self._backups.status, now)
         problems = {each["id"]: msgspec.convert(each, Problem) for each in result["problems"]}

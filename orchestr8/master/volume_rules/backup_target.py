@@ -13,10 +13,11 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.backup.key_sync import shared_key
-from orchestr8.backup.ownership import FOREIGN, OWNED, PENDING, Ownership
+from orchestr8.backup.ownership import DRILL, FOREIGN, OWNED, PENDING, Ownership
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import BadRequest, Conflict, Unavailable
+from orchestr8.master.state.drill_record import DRILL_CAUSE, DRILL_REMEDY, is_drill
 from orchestr8.master.volume_rules.backup_lock import BackupLock
 from orchestr8.store.command import Compare, Key, Put
 from orchestr8.store.view import View
@@ -54,6 +55,8 @@ def read_target(view: View) -> BackupTarget | None:
 
 def read_ownership(view: View) -> Ownership:
     """Return what the leader has last found in the target. A cluster without a target has nothing to wait for."""
+    if is_drill(view):
+        return DRILL
     record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
     stored = record.data.get(_OWNERSHIP_FIELD) if record else None
     return PENDING if stored == PENDING else FOREIGN if stored == FOREIGN else OWNED
@@ -100,6 +103,8 @@ def _field_writes(view: View, name: str, text: str) -> tuple[tuple[Compare, ...]
 
 def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tuple[str, str]:
     """Return why the cluster does not write to its target, and what to do."""
+    if ownership == DRILL:
+        return DRILL_CAUSE, DRILL_REMEDY
     if target is None:
         return "the backup target was removed", "orchestr8 backup target show"
     if ownership == PENDING:
@@ -107,8 +112,7 @@ def explain_ownership(target: BackupTarget | None, ownership: Ownership) -> tupl
         return cause, "orchestr8 backup target show  # backups resume by themselves, unless that cluster still runs"
     return (
         "backups have stopped: another copy of this cluster owns the backup target",
-        f"{set_again_command(target)} --take-over"
-        "  # this stops the other cluster's backups; in a rehearsal, do nothing",
+        f"{set_again_command(target)} --take-over  # this stops the other cluster's backups",
     )
 
 

@@ -19,7 +19,7 @@ from orchestr8.backup.restic.messages import ListRequest, Retention
 from orchestr8.errors import Conflict
 from orchestr8.master.cluster_backups import recovery, target, target_owner
 from orchestr8.master.cluster_backups.drill_state import make_drill
-from orchestr8.master.cluster_backups.target_copies import keep_target_copies
+from orchestr8.master.cluster_backups.target_copies import TargetCopier
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams, TargetOwner
 from orchestr8.master.status.problems.backup_target import unowned_target
 from orchestr8.master.volume_rules.backup_target import (
@@ -52,6 +52,7 @@ class Copy:
         self.store.history = RaftHistory(epoch, "copy" if epoch else "")
         self.keeper = master.keeper(directory / str(epoch), self.store)
         self.owner = TargetOwner(self.keeper, self.names)
+        self.copier = TargetCopier(self.keeper, self.owner, None, Clock())
         nursery.start_soon(self.keeper.key_sync.run)
 
     def restored(self):
@@ -61,7 +62,7 @@ class Copy:
 
     def start(self):
         self.nursery.start_soon(self.owner.run, Clock())
-        self.nursery.start_soon(keep_target_copies, self.keeper, self.owner, Clock())
+        self.nursery.start_soon(self.copier.run)
 
     async def set_target(self, **options):
         params = target.TargetParams(address=self.address, **options)
@@ -173,7 +174,9 @@ async def test_a_restore_takes_over_and_the_returning_cluster_writes_nothing(pro
     await production.set_target()
     restored = production.restored()
     restored.start()
-    await until(lambda: target.describe_target(restored.keeper)["isCurrent"])
+    await restored.becomes(OWNED)
+    await until(lambda: restored.keeper.status.copies)
+    assert await restored.copier.is_current()
     assert len(await restored.backups()) == 2
     async with restored.repository() as (restic, _):
         await restic.prune(restored.keeper.clusters[0], Retention(last=1, daily=0, weekly=0, monthly=0))

@@ -114,6 +114,8 @@ def show(cluster: Cluster, output_format: str | None) -> None:
         state = "waiting for the target" if ownership["state"] == "pending" else "not copied: another cluster's target"
     elif copies and copies["problem"]:
         state = "failing"
+    elif copies and not response["isCurrent"]:
+        state = "behind: the latest changes are not there yet"
     elif copies:
         age = dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(copies["at"])
         state = f"copied (checked by {response['master']} {printing.format_age(age.total_seconds())} ago)"

@@ -175,8 +175,16 @@ groups:
             "VolumeNodeDown" }}on a dead node,{{ else }}missing from node{{ end }} {{ $labels.node }}. Its backup is {{
             $value | humanizeDuration }} old.
           remedy: >-
+            {{ if eq $labels.reason "VolumeNodeDown" -}}
+
+            orchestr8 node restore {{ $labels.node }}
+
+            {{- else -}}
+
             orchestr8 volume restore {{ $labels.persistentvolumeclaim }} -n {{ $labels.namespace }} --from latest --to
             {{ or $labels.restore_to "NODE" }}
+
+            {{- end }}
 
       - alert: Orchestr8VolumeLostWithoutBackup
         expr: >-

@@ -104,6 +104,8 @@ def _show(response: dict[str, Any]) -> None:
     if _is_partial(response):
         _show_visible_problems(response)
         return
+    if response.get("drill"):
+        echo(f"This cluster is a {styled('drill', 'yellow')}, restored from backups and cut off from production.")
     alarms, warnings = response["alarms"], response["warnings"]
     if response.get("quorum"):
         state = styled("healthy", "green") if not warnings else styled("working", "yellow")

@@ -154,6 +154,7 @@ def create(
     open_ports: bool | None,
     kubeconfig: str | None,
     restore: str | None,
+    at: str | None,
     target_keys: Path | None,
     recovery_key_file: str | None,
 ) -> None:
@@ -166,11 +167,13 @@ def create(
         raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")
     if restore is None and (target_keys or recovery_key_file):
         raise click.UsageError("--target-keys and --recovery-key-file need --restore")
+    if restore is None and at is not None:
+        raise click.UsageError("--at needs --restore")
     output, backup = SetupOutput(), None
     if restore is not None:
         from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
-        backup = RestoreSource(restore, target_keys, recovery_key_file)
+        backup = RestoreSource(restore, target_keys, recovery_key_file, at)
     try:
         hosts, state = _set_up_hosts(request, program, output, open_ports, backup=backup)
         if state is None:

@@ -26,6 +26,12 @@ def restore_options(command: Callable[..., None]) -> Callable[..., None]:
             help="Restore the cluster from this backup or backup target when no master is left.",
         ),
         click.option(
+            "--at",
+            metavar="TIME",
+            help="With --restore URL, first return an S3 bucket with versions to this time, such as '2027-03-01 18:00' "
+            "or '2 hours ago'. Use it after an intruder has damaged the backups.",
+        ),
+        click.option(
             "--target-keys",
             type=click.Path(path_type=Path, exists=True),
             metavar="PATH",
@@ -104,6 +110,7 @@ pods and volumes.
     is_flag=True,
     help="With --restore, also restore the volumes from the backup target; --worker and --start imply it.",
 )
+@same_instant_option
 @click.option(
     "--drill", is_flag=True, help="With --restore URL, test the backups on this spare host, cut off from production."
 )
@@ -123,7 +130,9 @@ def init(
     config: Path | None,
     kubeconfig: str | None,
     restore: str | None,
+    at: str | None,
     with_volumes: bool,
+    same_instant: bool,
     target_keys: Path | None,
     recovery_key: str | None,
     recovery_key_file: str | None,
@@ -136,8 +145,13 @@ def init(
     restored from a backup and keeps its CA, objects and names. This host is then the only master until the others
     rejoin. With --worker too, the command returns once the volumes are restored and the applications run.
     """
+    if at is not None and (restore is None or drill):
+        refusal = "--at writes to the target, which a drill never does: omit --at to test the newest backups"
+        raise click.UsageError(refusal if drill else "--at needs --restore")
     if restore is None and (with_volumes or target_keys):
         raise click.UsageError("--with-volumes and --target-keys need --restore")
+    if restore is None and same_instant:
+        raise click.UsageError("--same-instant needs --restore")
     if drill:
         _check_drill(restore, refused=bool(force or start is False or data_dir or config or public_address))
         also_worker = True
@@ -182,7 +196,9 @@ def init(
             from orchestr8.cli.hosts.setup.init_restore import restore_cluster
             from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
-            source = RestoreSource(restore, target_keys, recovery_key_file or recovery_key)
+            source = RestoreSource(
+                restore, target_keys, recovery_key_file or recovery_key, at, same_instant=same_instant
+            )
             if drill:
                 run_drill(options, source)
             else:

@@ -43,8 +43,17 @@ _FILES = (*_VARIABLES, addresses.CA_CERTIFICATE, addresses.SSH_KEY, addresses.KN
 class RestoreSource:
     """Provides the archive and adjusts its state. The constructor raises BadRequest if the arguments are unusable."""
 
-    def __init__(self, source: str, keys_path: Path | None, key_text: str | None, at: str | None = None) -> None:
+    def __init__(
+        self,
+        source: str,
+        keys_path: Path | None,
+        key_text: str | None,
+        at: str | None = None,
+        *,
+        same_instant: bool = False,
+    ) -> None:
         self._source = source
+        self._same_instant = same_instant
         self._is_target = addresses.is_address(source)
         self._is_bucket = source.strip().startswith("s3:")
         if at is not None and not self._is_bucket:
@@ -133,8 +142,10 @@ class RestoreSource:
         if with_volumes and not has_target:
             raise BadRequest("--with-volumes needs a backup target, but this backup has none: use --restore URL")
         self._with_volumes = with_volumes or (starts and has_target)
+        if self._same_instant and not self._with_volumes:
+            raise BadRequest("--same-instant applies to the restore of the volumes: add --with-volumes")
         if self._with_volumes:
-            recovery.request_volume_restores(state)
+            recovery.request_volume_restores(state, same_instant=self._same_instant)
             for volume in self._volumes:
                 if (claim := volume.spec.claim_ref) and read_backup_status(volume).last is None:
                     _warn(f"this state records no backup of the claim {claim.namespace}/{claim.name}")

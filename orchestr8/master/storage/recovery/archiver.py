@@ -24,6 +24,7 @@ from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import Expired, Orchestr8Error
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.runner import LeaderJob, StartedJob
+from orchestr8.master.state.drill_record import is_drill
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.streams import call_restic
@@ -44,7 +45,7 @@ _RANGES_MAX, _ERROR_CHARS = 10, 500
 
 def archive_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
     view = deps.store.view()
-    for volume in view.list(PersistentVolume):
+    for volume in () if is_drill(view) else view.list(PersistentVolume):
         claim = claim_of(view, volume)
         if claim and claim.metadata.labels.get(ENGINE_LABEL) == POSTGRES and (node := wal_node(view, volume)):
             archiver = _Archiver(deps, claim, volume, node)

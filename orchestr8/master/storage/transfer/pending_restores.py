@@ -103,7 +103,8 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
 
     def unmark(view: View) -> TransactionStep:
         current = lock_steps.current_volume(view, volume)
-        kept = {key: value for key, value in current.metadata.annotations.items() if key != storage.RESTORE_PENDING}
+        marks = storage.RESTORE_PENDING, storage.RESTORE_REPLACES
+        kept = {key: value for key, value in current.metadata.annotations.items() if key not in marks}
         return lock_steps.put_step([with_metadata(current, annotations=kept)])
 
     def mark_lost(view: View) -> TransactionStep | None:
@@ -114,7 +115,8 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         return lock_steps.put_step([with_metadata(current, annotations=annotations)])
 
     claim = volume.spec.claim_ref
-    if claim is None or any([await has_volume_data(deps.sessions, node, volume.metadata.name) for node in holders]):
+    has_data = any([await has_volume_data(deps.sessions, node, volume.metadata.name) for node in holders])
+    if claim is None or (has_data and storage.RESTORE_REPLACES not in volume.metadata.annotations):
         await propose_steps(deps, unmark)
         return "nothing was restored, because the node still has the data or the volume has no claim"
     view, namespace, name = deps.store.view(), claim.namespace or "", claim.name or ""
@@ -123,6 +125,9 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     # The repository is found by name, so its other backups may be those of an earlier namespace's users.
     listed = await read_repository(deps.sessions, to.node.metadata.name, repository)
     backups = [each for each in listed if each.volume_uid in data_uids(volume)]
+    if not backups and has_data:
+        await propose_steps(deps, unmark)
+        return "the node's data was kept, because the target has no backup of this volume"
     if not backups and storage.DIRECTORY_CREATED not in volume.metadata.annotations:
         await propose_steps(deps, unmark)
         return "nothing was restored, because the volume has never held data"
@@ -141,14 +146,14 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     backup = point.backup
     to = sized_for_backup(deps.store.view(), volume, to, backup)
     current = lock_steps.current_volume(deps.store.view(), volume)
-    is_own = placement.is_on(view, volume, to.node)
+    is_missing = placement.is_on(view, volume, to.node) and not has_data
     if (
         storage.RESTORE_PENDING not in current.metadata.annotations
         or _ready_holders(deps.store.view(), current) != holders
     ):
         raise Conflict("the volume or its node changed while the restore was being prepared")
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-    left_out = await manager.restore_backup(volume, to, (repository, backup), progress, data_is_missing=is_own)
+    left_out = await manager.restore_backup(volume, to, (repository, backup), progress, data_is_missing=is_missing)
     lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
     notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
     notes += f"; with the archived WAL up to {point.at:%F %T} UTC" if backup.replay else ""

@@ -321,7 +321,7 @@ def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentV
     # The new file system may also be smaller, if the old one has grown since the destination was chosen.
     if to.layout.fs_type and to.layout.size_bytes != rules.capacity_bytes(volume):
         spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(to.layout.size_bytes)})
-    obsolete = (storage.RESTORE_PENDING, growth.SPACE_REQUEST)
+    obsolete = (storage.RESTORE_PENDING, storage.RESTORE_REPLACES, growth.SPACE_REQUEST)
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in obsolete}
     annotations[storage.DIRECTORY_CREATED] = "yes"
     if directory is None:

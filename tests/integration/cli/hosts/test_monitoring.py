@@ -98,7 +98,7 @@ RESTORE_ALERT = {
     },
     "exp_annotations": {
         "summary": "The data of claim shop/data is on a dead node, w1. Its backup is 3h 0m 0s old.",
-        "remedy": "orchestr8 volume restore data -n shop --from latest --to w2",
+        "remedy": "orchestr8 node restore w1",
     },
 }
 
