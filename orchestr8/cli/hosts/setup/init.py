@@ -12,6 +12,7 @@ from orchestr8.cli.access.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.hosts.setup.host_setup import open_ports_option, start_option, wants_start
 from orchestr8.cli.hosts.setup.public_address import public_address_option
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.objects.operations.rewind import same_instant_option
 from orchestr8.cli.output.failures import reporting_errors, require_root, require_writable
 from orchestr8.util.linux import require_linux
 
