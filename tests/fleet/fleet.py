@@ -19,7 +19,7 @@ from tests.fleet import images
 from tests.fleet.applications import APPLICATIONS
 from tests.fleet.applications.application import Application
 from tests.fleet.shell import Shell
-from tests.support.backup.servers import Garage
+from tests.support.backup.minio_server import MinioServer
 from tests.support.notifications.receivers import Webhook
 
 _MASTERS = ("h1", "h2", "h3")  # two of them are also workers, which is the least that survives the loss of a host
@@ -30,7 +30,7 @@ _MIRROR = f'{{"spec":{{"registries":[{{"prefix":"docker.io","mirrors":["{REGISTR
 
 
 class Fleet:
-    def __init__(self, cluster: Cluster, bucket: Garage | None, cleanup: ExitStack) -> None:
+    def __init__(self, cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack) -> None:
         self.cluster, self.bucket, self.shell = cluster, bucket, Shell(cluster)
         self.applications = [each(self.shell, cleanup) for each in APPLICATIONS]
         self.recovery_key = cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
@@ -72,7 +72,7 @@ class Fleet:
             writers.result()
 
     @contextmanager
-    def sparing_others(self, changed: Application) -> Iterator[None]:
+    def sparing_others(self, changed: Application | None) -> Iterator[None]:
         """Require that the other applications answer every request during the block, and keep their containers.
 
         They get a second, faster client, because a short outage could fall between the requests of the first.
@@ -101,17 +101,17 @@ class Fleet:
 
 @contextmanager
 def open_fleet(lab: Lab) -> Iterator[Fleet]:
-    """Start an empty cluster, a mirror of Docker Hub and an S3 server. This thread joins their network."""
+    """Start an empty cluster, a mirror of Docker Hub and a locked bucket. This thread joins their network."""
     with ExitStack() as cleanup:
         cleanup.enter_context(entered(lab.segment))
         cluster = cleanup.enter_context(Cluster(lab, _MASTERS, _MASTERS[:2]))
-        bucket = cleanup.enter_context(Garage(lab.directory / "garage", lab))
+        bucket = cleanup.enter_context(MinioServer(lab.directory / "minio", lab))
         cluster.start_masters()
         cluster.start_workers()
         yield start_fleet(cluster, bucket, cleanup)
 
 
-def start_fleet(cluster: Cluster, bucket: Garage | None, cleanup: ExitStack) -> Fleet:
+def start_fleet(cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack) -> Fleet:
     """Give a running cluster its mirror of Docker Hub. This thread must be in the lab's network."""
     lab, fleet = cluster.lab, Fleet(cluster, bucket, cleanup)
     for host in lab.hosts:

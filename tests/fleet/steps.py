@@ -8,7 +8,6 @@ import json
 import re
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from orchestr8.util.trees import remove_tree
@@ -17,6 +16,7 @@ from tests.cluster.cluster import ORCHESTR8
 from tests.fleet import reports
 from tests.fleet.applications.application import Application
 from tests.fleet.applications.wagtail import BAD_MIGRATION
+from tests.fleet.disasters import bring_the_host_back, lose_a_host, run_a_drill, survive_an_intruder
 from tests.fleet.fleet import SPARE_HOST, Fleet
 from tests.fleet.leaks import find_leaks
 from tests.fleet.markers import marker
@@ -166,7 +166,7 @@ def _go_back(fleet: Fleet, application: Application, options: str, *, kept_until
 
 @contextmanager
 def _saved(fleet: Fleet, application: Application, archived: str) -> Iterator[float]:
-    """Stand in for the periodic snapshots and the daily backup of a directory. Yield up to when they have all data."""
+    """Stand in for the periodic snapshots and the next backup of a directory. Yield up to when they have all data."""
     saved_at, claims, snapshots = time.time(), application.list_claims(), []
     for volume in _list_volumes(fleet):
         if volume["namespace"] != application.namespace or (claim := volume["claim"]) not in claims:
@@ -199,29 +199,8 @@ def move_the_volumes_and_drain(fleet: Fleet) -> None:
     reports.wait_for_health(fleet)
 
 
-def lose_a_host(fleet: Fleet) -> None:
-    """bad-days.md: `status` shows the commands that restore the volumes on another node."""
+def uncordon(fleet: Fleet) -> None:
     fleet.shell(f"orchestr8 uncordon {_gather_volumes(fleet)}")
-    volumes, saved = _list_volumes(fleet), _back_up(fleet)
-    fleet.cluster.lab[volumes[0]["node"]].power_off()
-    reports.wait_for_health(fleet, "Down", *(each.name for each in fleet.applications if each.kinds))
-    commands = until(
-        "`status` has a command for each volume",
-        lambda: re.findall(r"orchestr8 volume restore .* --to \S+", fleet.shell("orchestr8 status 2>&1", check=False)),
-        holds=lambda found: len(found) == len(volumes),
-        seconds=300,
-        step=5,
-    )
-    with ThreadPoolExecutor(len(commands)) as terminals:  # each waits for pods that may need the other volumes too
-        list(terminals.map(fleet.shell, (f"{each} --yes" for each in commands)))
-    _allow_loss_since_backups(saved)
-    reports.wait_for_health(fleet)
-
-
-def bring_the_host_back(fleet: Fleet) -> None:
-    """Its older copies of the data must not return."""
-    fleet.cluster.repair()
-    reports.wait_for_health(fleet)
 
 
 def lose_everything(fleet: Fleet) -> None:
@@ -269,7 +248,7 @@ def _gather_volumes(fleet: Fleet) -> str:
 
 
 def _back_up(fleet: Fleet) -> dict[tuple[Application, Kind], float]:
-    """Make the backups that the schedule would make within a day. Return up to when the data is reported as safe."""
+    """Make the backups at once, instead of waiting for them. Return up to when the data is reported as safe."""
     fleet.write()
     saved = {(each, kind): time.time() for each in fleet.applications for kind in each.kinds}
     for each in itertools.filterfalse(_is_trial, _list_volumes(fleet)):
@@ -327,9 +306,12 @@ STEPS: list[tuple[Step, bool]] = [
     (rewind_the_florist, False),
     (drain, False),
     (move_the_volumes_and_drain, False),
+    (uncordon, False),
     (lose_a_host, False),
     (bring_the_host_back, False),
+    (run_a_drill, False),
     (lose_everything, True),
+    (survive_an_intruder, False),
     (release_changes, False),
     (search_for_secrets, False),
 ]

@@ -121,11 +121,15 @@ class Application:
     # -- the client ---------------------------------------------------------------------------------
 
     def connect(self) -> None:
-        trust = ssl.create_default_context(cadata=self.run(f"certificate ingress-ca {self.host}", quiet=True))
+        trust = self._trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.trust_its_ca()
         trust.verify_flags |= 0 if self.checks_dates else X509_V_FLAG_NO_CHECK_TIME
         transport = _ThroughNode(self.shell, verify=trust, limits=httpx.Limits(max_keepalive_connections=0))
         client = httpx.Client(base_url=f"https://{self.host}", transport=transport, timeout=120, trust_env=False)
         self.http = self.cleanup.enter_context(client)
+
+    def trust_its_ca(self) -> None:
+        self._trust.load_verify_locations(cadata=self.run(f"certificate ingress-ca {self.host}", quiet=True))
 
     def get(self, path: str) -> str:
         return self.http.get(path).raise_for_status().text
