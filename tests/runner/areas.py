@@ -143,7 +143,8 @@ AREAS = {
         "cli/hosts/setup/*drill*.py master/drill.py master/policy/drill_pods.py outbound/drill.py "
         "worker/network/drill.py",
         "integration/backup integration/cli/data simulation/restore cluster/test_backups.py "
-        "cluster/data/test_drill.py cluster/data/test_restore.py cluster/data/test_schedule.py fleet",
+        "cluster/data/test_drill.py cluster/data/test_replaced_keys.py cluster/data/test_restore.py "
+        "cluster/data/test_schedule.py fleet",
     ),
     "databases": Area(
         "master/clones master/databases applications/databases cli/applications/databases cli/data/clone.py",

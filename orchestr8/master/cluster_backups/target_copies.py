@@ -37,6 +37,7 @@ from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.volume_rules.backup_target import (
     TARGET_KEY,
     explain_ownership,
+    read_lock,
     read_outage,
     read_ownership,
     read_target,
@@ -102,7 +103,8 @@ def recovery_digest(view: View) -> str:
     volumes = view.derived(frozenset({"PersistentVolume", "PersistentVolumeClaim"}), _backed_up_volumes)
     images = sorted(digest for digest, state in read_image_record(view).images.items() if state.is_backed_up)
     operation = view.derived(frozenset({STORED_KIND}), _last_operation_revision)
-    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes, images, operation)
+    set_at = (lock := read_lock(view)) and lock.set_at.isoformat()
+    facts = (target.address, target.since.isoformat(), set_at, secret and secret.revision, volumes, images, operation)
     return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
 
 

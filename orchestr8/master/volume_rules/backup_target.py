@@ -19,6 +19,7 @@ from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import BadRequest, Conflict, Unavailable
 from orchestr8.master.state.drill_record import DRILL_CAUSE, DRILL_REMEDY, is_drill
 from orchestr8.master.volume_rules.backup_lock import BackupLock
+from orchestr8.master.volume_rules.former_targets import repository_in_use
 from orchestr8.store.command import Compare, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
@@ -133,8 +134,9 @@ def target_repository(view: View, path: str) -> Repository:
     if target.secret and secret is None:
         raise BadRequest(f'the backup target\'s secret "{target.secret}" is missing from kube-system: create it again')
     credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
-    return Repository(
-        address=target.address, path=path, password=repository_password(key.secret, path), credentials=credentials
+    password = repository_password(key.secret, path)
+    return repository_in_use(
+        view, Repository(address=target.address, path=path, password=password, credentials=credentials)
     )
 
 

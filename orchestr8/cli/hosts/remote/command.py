@@ -157,6 +157,7 @@ def create(
     at: str | None,
     target_keys: Path | None,
     recovery_key_file: str | None,
+    replace_keys: bool,
 ) -> None:
     """Install orchestr8 on hosts and form a cluster.
 
@@ -169,11 +170,13 @@ def create(
         raise click.UsageError("--target-keys and --recovery-key-file need --restore")
     if restore is None and at is not None:
         raise click.UsageError("--at needs --restore")
+    if restore is None and replace_keys:
+        raise click.UsageError("--replace-keys needs --restore")
     output, backup = SetupOutput(), None
     if restore is not None:
         from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
-        backup = RestoreSource(restore, target_keys, recovery_key_file, at)
+        backup = RestoreSource(restore, target_keys, recovery_key_file, at, replaces_keys=replace_keys)
     try:
         hosts, state = _set_up_hosts(request, program, output, open_ports, backup=backup)
         if state is None:
@@ -272,7 +275,9 @@ def _execute_plans(
         if hosts.backup is None:
             steps = plan.plan_growth(hosts.all, state, manifest)
         else:
-            steps = plan.plan_restore(hosts.all, state, manifest, hosts.backup.label)
+            steps = plan.plan_restore(
+                hosts.all, state, manifest, hosts.backup.label, new_keys=hosts.backup.replaces_keys
+            )
         if request.dry_run:
             _print_plan(steps)
             return None

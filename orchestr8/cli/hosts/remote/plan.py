@@ -147,7 +147,12 @@ def plan_growth(
 
 
 def plan_restore(
-    hosts: Sequence[ObservedHost], cluster: ClusterState | None, program: ReleaseManifest | None, source: str
+    hosts: Sequence[ObservedHost],
+    cluster: ClusterState | None,
+    program: ReleaseManifest | None,
+    source: str,
+    *,
+    new_keys: bool = False,
 ) -> list[SshStep]:
     """Return the next steps that rebuild a lost cluster on the hosts from the backup ``source``.
 
@@ -158,6 +163,12 @@ def plan_restore(
     masters = masters_among(hosts)
     first = next((host for host in masters if host.roles["master"].unfinished == setup_marker.RESTORE), None)
     if first is not None or not masters:
+        _raise_conflicts(
+            f"{host} is a node of the former cluster, which --replace-keys shuts out: reinstall its system, or run "
+            "`orchestr8 uninstall --all` there if you trust it"
+            for host in hosts
+            if new_keys and "worker" in host.roles and host is not first
+        )
         first = first or next(host for host in hosts if "master" in host.wanted.roles)
         restore = SshStep("restore", first, "master", _first_address(first, hosts))
         return _with_installations([restore], hosts, hosts, None, program)

@@ -165,6 +165,7 @@ class Hosts:
                 source, bundle = self.backup.bundle()
                 options = [f"--name={name}", *([f"--address={step.address}"] if step.address else [])]
                 options += [f"--at={self.backup.at.isoformat()}"] if self.backup.at else []
+                options += ["--replace-keys"] if self.backup.replaces_keys else []
                 run(login, _RESTORE, f"--restore={source}", "--start", "--no-tokens", *options, stdin=bundle)
             case "reconnect":
                 run(login, _RECONNECT, join_address)

@@ -42,6 +42,12 @@ def restore_options(command: Callable[..., None]) -> Callable[..., None]:
         click.option(
             "--recovery-key-file", type=read_text, metavar="FILE", help="File with the recovery key for --restore."
         ),
+        click.option(
+            "--replace-keys",
+            is_flag=True,
+            help="With --restore, after a compromise: replace the CA, the recovery key and all tokens, and list the "
+            "Secrets that you must change.",
+        ),
     )
     for option in reversed(options):
         command = option(command)
@@ -68,7 +74,7 @@ def _await_restore(context: click.Context, parameter: click.Parameter, is_set: b
         from orchestr8.cli.hosts.setup.init_restore import await_restore
 
         with reporting_errors(api_hints=False):
-            await_restore()
+            await_restore(with_report=True)
         context.exit()
 
 
@@ -137,6 +143,7 @@ def init(
     target_keys: Path | None,
     recovery_key: str | None,
     recovery_key_file: str | None,
+    replace_keys: bool,
     force: bool,
     drill: bool,
 ) -> None:
@@ -156,6 +163,8 @@ def init(
     if drill:
         _check_drill(restore, refused=bool(force or start is False or data_dir or config or public_address))
         also_worker = True
+    if replace_keys and (restore is None or drill):
+        raise click.UsageError("--replace-keys needs --restore, and cannot be combined with --drill")
     if restore is not None and members:
         raise click.UsageError("--member cannot be combined with --restore, which takes the members from the backup")
     if members and also_worker:
@@ -198,7 +207,12 @@ def init(
             from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
             source = RestoreSource(
-                restore, target_keys, recovery_key_file or recovery_key, at, same_instant=same_instant
+                restore,
+                target_keys,
+                recovery_key_file or recovery_key,
+                at,
+                same_instant=same_instant,
+                replaces_keys=replace_keys,
             )
             if drill:
                 run_drill(options, source)

@@ -23,7 +23,7 @@ from orchestr8.cli.access.local_master import RESTORED_FROM
 from orchestr8.cli.hosts.firewall.ports import offer_to_open
 from orchestr8.cli.hosts.local import access, installation
 from orchestr8.cli.hosts.nodes import node_control
-from orchestr8.cli.hosts.setup import adoption, roles, setup_marker
+from orchestr8.cli.hosts.setup import adoption, replaced_keys, roles, setup_marker
 from orchestr8.cli.hosts.setup.first_master import MasterOptions, detect_address
 from orchestr8.cli.hosts.setup.former_masters import reachable_masters
 from orchestr8.cli.hosts.setup.host_setup import add_worker_to_master, start_advice, write_own_kubeconfig
@@ -75,22 +75,38 @@ def restore_cluster(options: MasterOptions, source: RestoreSource, *, with_volum
             done = _replace_state(options, source, file, keys, name, with_volumes=with_volumes, force=force)
             write_settings(options.file, name, done, directory)
             files.write_private(record, f"{source.label}\n".encode(), mode=0o644)
-        _print_result(done)
+        _print_result(done, source)
+    try:
+        _finish(options, source, None if resumes else done, name)
+    finally:
+        replaced_keys.print_report(directory, with_key=True)
+
+
+def _finish(options: MasterOptions, source: RestoreSource, done: NewCluster | None, name: str) -> None:
+    """Run the steps after the state is in place. ``done`` is None if an earlier command has put it there."""
     settings = config.load_master(options.file)
     write_own_kubeconfig(settings, options.kubeconfig)
     if options.starts:
-        _start(options, settings, restart=not resumes)
-    else:
+        _start(options, settings, restart=done is not None)
+    elif done is not None:
         print_next_steps(done, name, options.file)
         source.print_volume_advice()
-    setup_marker.finish(directory)
+    setup_marker.finish(options.directory)
     if options.also_worker:
         await_restore()
 
 
-def await_restore() -> None:
-    with access.as_administrator(config.load_master()) as cluster:
-        wait_until_serving(cluster)
+def await_restore(*, with_report: bool = False) -> None:
+    settings = config.load_master()
+    directory = Path(settings.master.data_dir)
+    try:
+        with access.as_administrator(settings) as cluster:
+            wait_until_serving(cluster)
+            if replaced_keys.has_replaced_keys(directory):
+                replaced_keys.await_first_copy(cluster)
+    finally:
+        if with_report:
+            replaced_keys.print_report(directory, with_key=False)
 
 
 def _replace_state(
@@ -106,6 +122,7 @@ def _replace_state(
     directory, now, rng = options.directory, dt.datetime.now(dt.UTC), random.SystemRandom()
     address, replaced, hosts = options.public_address or options.address, "", dict[str, str]()
     members = archive.verify(file, keys).contents.members
+    new_keys = replaced_keys.create_keys(now) if source.replaces_keys else None
     if options.starts:
         hosts = {each: at.rpartition(":")[0].strip("[]") for each, at in members.items()}
         address = address or detect_address(hosts.get(name, ""))
@@ -114,7 +131,9 @@ def _replace_state(
     def adjust(state: State) -> None:
         _require_lost(members, cluster_settings(state.view()).spec.api.address)
         source.adjust(state, now, with_volumes=with_volumes, starts=options.starts)
-        if recovery.await_target(state):
+        if new_keys is not None:
+            replaced_keys.replace_in_state(state, new_keys, directory, now)
+        elif recovery.await_target(state):
             echo("backups resume about three minutes after this master starts, unless the former cluster still runs")
         if options.also_worker:
             addresses = list(filter(None, (address, hosts.get(replaced))))
@@ -126,7 +145,17 @@ def _replace_state(
     async def restore() -> NewCluster:
         at = host_port(address, RPC_PORT) if address is not None else None
         return await new_cluster.restore_into_new_cluster(
-            file, keys, directory, name, at, force=force, now=now, rng=rng, adjust=adjust, replaces=replaced
+            file,
+            keys,
+            directory,
+            name,
+            at,
+            force=force,
+            new_keys=new_keys,
+            now=now,
+            rng=rng,
+            adjust=adjust,
+            replaces=replaced,
         )
 
     return trio.run(restore)
@@ -182,16 +211,18 @@ def _print_join_commands(settings: MasterSettings) -> None:
             token, _ = create_token(cluster, "master" if name in masters else "worker", uses=1, ttl="1h", name=name)
             flags = "" if name not in masters else " --master --worker" if name in nodes else " --master"
             click.echo(f"  {join} {token.text()} --name {name}{flags}{'' if running_tree() else ' --start'}")
+    if replaced_keys.has_replaced_keys(Path(settings.master.data_dir)):
+        return  # no former host is accepted
     if masters:
         echo("Start the masters that still have their data. They rejoin if this master has a former master's address.")
     if nodes:
         _print_worker_advice(address)
 
 
-def _print_result(done: NewCluster) -> None:
-    made_at = done.verified.header.made_at
+def _print_result(done: NewCluster, source: RestoreSource) -> None:
+    made_at, ca = done.verified.header.made_at, "a new CA" if source.replaces_keys else "the cluster CA"
     echo(
-        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and the cluster CA. Later "
+        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and {ca}. Later "
         "changes are lost. Each volume returns to its own last backup, which may be older."
     )
     if done.aside is not None:

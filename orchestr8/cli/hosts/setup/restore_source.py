@@ -21,7 +21,7 @@ from orchestr8.backup import recovery_keys
 from orchestr8.backup.cluster_repository import cluster_repository, require_credentials
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
-from orchestr8.cli.hosts.setup import restore_time
+from orchestr8.cli.hosts.setup import replaced_keys, restore_time
 from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.options.times import parse_time
 from orchestr8.cli.output import printing
@@ -51,7 +51,9 @@ class RestoreSource:
         at: str | None = None,
         *,
         same_instant: bool = False,
+        replaces_keys: bool = False,
     ) -> None:
+        self.replaces_keys = replaces_keys
         self._source = source
         self._same_instant = same_instant
         self._is_target = addresses.is_address(source)
@@ -78,12 +80,14 @@ class RestoreSource:
     @property
     def label(self) -> str:
         """Return the target's address and time, or the file's name, which stay the same on another host."""
+        suffix = replaced_keys.LABEL_SUFFIX if self.replaces_keys else ""
         if self.at is not None:
-            return f"{self._source} at {self.at.astimezone(dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
-        return self._source if self._is_target else Path(self._source).name
+            return f"{self._source} at {self.at.astimezone(dt.UTC):%Y-%m-%d %H:%M:%S} UTC{suffix}"
+        return (self._source if self._is_target else Path(self._source).name) + suffix
 
     def recovery_keys(self, local_keys: tuple[RecoveryKey, ...] = ()) -> tuple[RecoveryKey, ...]:
         """Return the given key and those of this host. Prompt for a key if there is none."""
+        local_keys = () if self.replaces_keys else local_keys  # an interrupted run has left its new key here
         if self._key_text is None and not local_keys:
             is_typed = sys.stdin.isatty()
             self._key_text = (
@@ -96,7 +100,7 @@ class RestoreSource:
     def bundle(self) -> tuple[str, bytes]:
         """Return the value of --restore for another host, and a tar archive of the keys and any backup file."""
         contents = {"key": self.recovery_keys()[0].text(), **{f"keys/{k}": v for k, v in self._credentials.items()}}
-        buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{self.label}"
+        buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{Path(self._source).name}"
         with tarfile.open(fileobj=buffer, mode="w", dereference=True) as bundle:
             for name, text in contents.items():
                 entry = tarfile.TarInfo(name)
@@ -118,7 +122,11 @@ class RestoreSource:
             try:
                 file = trio.run(recovery.fetch_newest, repository, keys, directory, now, _warn)
             except Orchestr8Error as error:
-                if advice := self._describe_damage(is_thorough=True):
+                hints = (
+                    replaced_keys.wrong_address_advice(error, self._source, keys[0]),
+                    self._describe_damage(is_thorough=True),
+                )
+                if advice := ". ".join(filter(None, hints)):
                     raise Failure(f"cannot read the cluster state: {error.message}", advice) from error
                 raise
             echo("fetched the cluster state from the target")

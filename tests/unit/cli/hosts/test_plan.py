@@ -231,6 +231,11 @@ def test_restore_installs_on_all_hosts_and_is_repeated_after_an_interruption():
     assert output(plan.plan_restore(hosts, cluster("m1"), FILE, "url")) == ["restore m1 master"]
 
 
+def test_new_keys_refuse_a_surviving_worker_before_anything_is_restored():
+    with pytest.raises(Conflict, match="w1 is a node of the former cluster"):
+        plan.plan_restore([bare("m1"), joined("w1")], None, FILE, "url", new_keys=True)
+
+
 @pytest.mark.parametrize("restored_from", ["", "another"])
 def test_restore_never_replaces_a_master_that_has_its_data(restored_from):
     with pytest.raises(Conflict, match="m2 is still a master"):
