@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
-from tests.cluster import lab as lab_package
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import database_images
@@ -41,33 +40,6 @@ webhooks:
   admissionReviewVersions: [v1]
   rules: [{{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [resourcequotas]}}]
 """
-
-
-class Spare:
-    """A host whose setup commands find a systemd, and cannot install anything on the machine itself."""
-
-    def __init__(self, lab: Lab) -> None:
-        self.host, self._directory = lab["spare"], lab.directory / "spare"
-        self._environment = {"ORCHESTR8": ORCHESTR8, "LOGS": str(lab.directory)}
-        self._prepare()
-        self.host.write("/root/systemctl", Path(lab_package.__file__).with_name("systemctl.sh").read_text(), 0o755)
-        self.host.run(["sh", "-c", "cp /root/systemctl /usr/local/sbin/; ln -s /bin/false /usr/local/sbin/apt-get"])
-
-    def run(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-        return self.host.run([ORCHESTR8, *words], check=check, env=self._environment, timeout_seconds=900)
-
-    def reboot(self) -> None:
-        self.host.power_off()
-        self.host.boot()
-        self._prepare()
-
-    def start(self, role: str) -> None:
-        self.host.run(["systemctl", "start", f"orchestr8-{role}.service"], env=self._environment)
-
-    def _prepare(self) -> None:
-        upper, work = self._directory / "usr-upper", self._directory / "usr-work"
-        mount = f"mount -t overlay -o lowerdir=/usr,upperdir={upper},workdir={work} overlay /usr"
-        self.host.run(["sh", "-ec", f"mkdir -p {upper} {work} /run/systemd/system; {mount}"])
 
 
 def counted_packets(run: Callable[[list[str]], str]) -> int:
@@ -157,7 +129,8 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
             command = ("exec", "deploy/shop", "--", "sh", "-c", f"nc -w 3 {address} {port} </dev/null; echo status $?")
             return "status 0" in spare.run(*command, check=False).stdout
 
-        target, m1, spare = s3.address_of("home", VERSIONED), lab["m1"], Spare(lab)
+        target, m1, spare = s3.address_of("home", VERSIONED), lab["m1"], EmptyHost(lab, "spare")
+        spare.reinstall()
         start_production(production, s3, target)
         key = m1.run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
         for host in (m1, spare.host):
@@ -192,7 +165,8 @@ def test_a_drill_beside_production_changes_neither_it_nor_the_target(
         assert {"s3", "pager", "pulse"}.isdisjoint(each["metadata"]["name"] for each in secrets)
         assert spare.run(*drill, check=False).returncode == 4  # an old drill must not pass as a new one
 
-        spare.reboot()
+        spare.host.power_off()
+        spare.boot()
         spare.start("master")  # without the worker, and so without its firewall
         status = until("the drill is back", lambda: spare.run("status", check=False).stdout, holds=bool, seconds=120)
         assert status.startswith("This cluster is a drill")

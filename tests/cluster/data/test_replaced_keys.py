@@ -13,13 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.util.trees import remove_tree
-from tests.cluster import lab as lab_package
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import database_images
 from tests.cluster.images import archives, server
 from tests.cluster.lab import Lab, registry
+from tests.cluster.lab.empty_host import EmptyHost
 from tests.cluster.manifests import container
 from tests.support.backup.intruder import next_second, wreck_bucket
 from tests.support.backup.minio_server import MinioServer
@@ -33,11 +32,10 @@ class Owner:
     """Runs commands on the cluster's only host."""
 
     def __init__(self, lab: Lab, s3: MinioServer) -> None:
-        self.host, self._lab, self._s3 = lab["h1"], lab, s3
+        self.host, self.empty, self._s3 = lab["h1"], EmptyHost(lab, "h1"), s3
 
     def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
-        environment = {"ORCHESTR8": ORCHESTR8, "LOGS": str(self._lab.directory)}
-        return self.host.run([ORCHESTR8, *words], check=False, env=environment, timeout_seconds=600)
+        return self.empty.run(*words, check=False)
 
     def run(self, *words: str) -> str:
         done = self.attempt(*words)
@@ -59,23 +57,8 @@ class Owner:
         show = ("backup", "target", "show", "-o", "json")
         until("the state is copied", lambda: json.loads(self.run(*show))["isCurrent"], holds=bool, seconds=180, step=1)
 
-    def reinstall_host(self) -> None:
-        """Boot an empty host whose setup commands find a systemd, and cannot install anything on the machine."""
-        for directory in (STATE, "/etc/orchestr8", "/root/.kube"):
-            remove_tree(self.host.path_on_disk(directory), ignore_errors=True)
-        self.host.boot()
-        upper, work = self._lab.directory / "h1" / "usr-upper", self._lab.directory / "h1" / "usr-work"
-        self.host.write("/root/systemctl", Path(lab_package.__file__).with_name("systemctl.sh").read_text(), 0o755)
-        script = f"""mkdir -p {upper} {work} /run/systemd/system
-            mount -t overlay -o lowerdir=/usr,upperdir={upper},workdir={work} overlay /usr
-            cp /root/systemctl /usr/local/sbin/; ln -sf /bin/false /usr/local/sbin/apt-get"""
-        self.host.run(["sh", "-ec", script])
-
     def restore(self, address: str, key: str, *options: str) -> subprocess.CompletedProcess[str]:
-        self.host.write("/root/s3", "\n".join(f"{k}={v}" for k, v in self._s3.credentials.items()), 0o600)
-        self.host.write("/root/key", key, 0o600)
-        keys = ("--recovery-key-file=/root/key", "--target-keys=/root/s3", f"--address={self.host.ip}")
-        return self.attempt("master", "init", "--restore", address, "--worker", *keys, *options)
+        return self.empty.restore(address, self._s3.credentials, key, "--worker", *options, check=False)
 
 
 @pytest.mark.slow
@@ -136,7 +119,7 @@ def test_nothing_that_an_intruder_knew_opens_the_restored_cluster_or_its_backups
         at = next_second()
         wreck_bucket(s3)
 
-        owner.reinstall_host()
+        owner.empty.reinstall()
         command = (s3.address, old_key, f"--at={at.isoformat()}", "--replace-keys")
         done = owner.restore(*command)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -158,7 +141,7 @@ def test_nothing_that_an_intruder_knew_opens_the_restored_cluster_or_its_backups
         owner.save_note("after")
         owner.await_state_copy()
         host.power_off()
-        owner.reinstall_host()
+        owner.empty.reinstall()
         assert "another recovery key" in " ".join(owner.restore(address, old_key).stderr.split())
         assert shlex.quote(address) in owner.restore(s3.address, new_key).stderr
         done = owner.restore(address, new_key)

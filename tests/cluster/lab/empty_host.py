@@ -18,8 +18,7 @@ class EmptyHost:
 
     def reinstall(self) -> None:
         """Cut the power, wipe what orchestr8 has stored, and boot."""
-        if self.host.is_on:
-            self.host.power_off()
+        self.host.power_off()
         for directory in ("/var/lib/orchestr8", "/etc/orchestr8", "/root/.kube"):
             remove_tree(self.host.path_on_disk(directory), ignore_errors=True)
         self.boot()
