@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
-from shlex import quote
 
 import msgspec
 
@@ -101,9 +100,9 @@ def list_owner_tasks(view: View) -> OwnerTasks:
         },
         users=sorted({each.common_name for each in trust_record.read(view).issued}),
         webhooks=[
-            f"{each.full_name}: repeat its `orchestr8 deploy` command"
+            f"{each.full_name}: repeat its `deploy` command"
             if each.application
-            else f"{each.full_name}: repeat `orchestr8 source add {quote(each.name)}` with --replace"
+            else f"{each.full_name}: repeat its `source add` command with --replace"
             for each in sources.all_sources(view)
         ],
         has_own_ingress_ca=any(_is_signed_by_cluster(each) for each in view.list(Secret)),
