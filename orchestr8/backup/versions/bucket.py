@@ -26,7 +26,7 @@ from orchestr8.backup.protocols import TargetFailed
 from orchestr8.backup.restic import address as keys
 from orchestr8.backup.restic.image_messages import IMAGE_REPOSITORY
 from orchestr8.backup.s3 import RequestRefused, create_client, explaining_errors
-from orchestr8.backup.versions.history import CONFIG, DIRECTORIES, INVENTORY, LOCK_TEST, History, Inventory, Version
+from orchestr8.backup.versions.history import CONFIG, DIRECTORIES, INVENTORY, LOCK_TEST, FileVersion, History, Inventory
 from orchestr8.config import S3Credentials
 
 T = TypeVar("T")
@@ -123,11 +123,11 @@ class Bucket:
             for prefix in below(f"{self._prefix}{top}/", levels):
                 yield BucketRepository(self, prefix.removeprefix(self._prefix)[:-1])
 
-    def _list(self, prefix: str, delimiter: str = "") -> Iterator[Version | str]:
+    def _list(self, prefix: str, delimiter: str = "") -> Iterator[FileVersion | str]:
         """Yield the versions by key, newest first, and any directories. The library would mix up their order."""
         query = {"versions": "", "prefix": prefix, "delimiter": delimiter, "encoding-type": "url"}
 
-        def read_page() -> tuple[list[Version | str], dict[str, str]]:
+        def read_page() -> tuple[list[FileVersion | str], dict[str, str]]:
             parameters: Any = {**query, "max-keys": str(_PAGE_ENTRIES)}
             return _parse_page(self._client._execute("GET", self._name, query_params=parameters).data)
 
@@ -165,13 +165,13 @@ class BucketRepository:
     def histories(self, parts: Sequence[str] = (*DIRECTORIES, CONFIG, INVENTORY, LOCK_TEST)) -> Iterator[History]:
         """Yield the history of each file in these directories, or with one of these names."""
         for part in parts:
-            listed = (each for each in self.bucket._list(self._prefix + part) if isinstance(each, Version))
+            listed = (each for each in self.bucket._list(self._prefix + part) if isinstance(each, FileVersion))
             for key, versions in groupby(listed, lambda each: each.name):
                 name = key.removeprefix(self._prefix)
                 if name == part or part.endswith("/"):
                     yield [each._replace(name=name) for each in versions][::-1]
 
-    def read(self, version: Version) -> bytes:
+    def read(self, version: FileVersion) -> bytes:
         def read() -> bytes:
             data = self._client.get_object(self._name, self._prefix + version.name, version_id=version.id).data
             if len(data) != version.size_bytes:
@@ -192,16 +192,16 @@ class BucketRepository:
             return None
         return inventory if inventory.since.tzinfo else None
 
-    def write(self, name: str, data: bytes, until: dt.datetime | None = None) -> Version:
+    def write(self, name: str, data: bytes, until: dt.datetime | None = None) -> FileVersion:
         """Upload a file. Without ``until``, it gets the bucket's default retention."""
         lock = Retention(COMPLIANCE, until) if until else None
         key, size_bytes = self._prefix + name, len(data)
         done = self._call(
             lambda: self._client.put_object(self._name, key, io.BytesIO(data), size_bytes, retention=lock)
         )
-        return Version(name, done.version_id or "null", dt.datetime.now(dt.UTC))
+        return FileVersion(name, done.version_id or "null", dt.datetime.now(dt.UTC))
 
-    def make_current(self, version: Version, until: dt.datetime | None) -> None:
+    def make_current(self, version: FileVersion, until: dt.datetime | None) -> None:
         """Have the server copy a version to a new one. The library would send a second request for its size."""
         key = self._prefix + version.name
         headers: Any = {"x-amz-copy-source": f"{quote(f'/{self._name}/{key}')}?versionId={quote(version.id)}"}
@@ -221,20 +221,20 @@ class BucketRepository:
         """Add a delete marker, which keeps the file's versions."""
         self._call(lambda: self._client.remove_object(self._name, self._prefix + name))
 
-    def remove(self, versions: Sequence[Version]) -> list[Version]:
+    def remove(self, versions: Sequence[FileVersion]) -> list[FileVersion]:
         """Delete versions and markers permanently. Return those that the server kept."""
         objects = [DeleteObject(self._prefix + each.name, each.id) for each in versions]
         errors = self._call(lambda: list(self._client.remove_objects(self._name, objects)))
         refused = {error.name for error in errors}
         return [each for each in versions if self._prefix + each.name in refused or None in refused]
 
-    def locked_until(self, version: Version) -> dt.datetime | None:
+    def locked_until(self, version: FileVersion) -> dt.datetime | None:
         """Return the end of a version's lock, if it is one that nobody can lift."""
         key = self._prefix + version.name
         lock = self._call(lambda: self._client.get_object_retention(self._name, key, version.id))
         return lock.retain_until_date if lock and lock.mode == COMPLIANCE else None
 
-    def lock(self, version: Version, until: dt.datetime) -> None:
+    def lock(self, version: FileVersion, until: dt.datetime) -> None:
         """Lock a version at least until that time."""
         key, lock = self._prefix + version.name, Retention(COMPLIANCE, until)
         try:
@@ -272,22 +272,22 @@ def in_parallel(work: Callable[[T], R], items: Iterable[T], threads: int) -> lis
     return results
 
 
-def _parse_page(body: bytes) -> tuple[list[Version | str], dict[str, str]]:
+def _parse_page(body: bytes) -> tuple[list[FileVersion | str], dict[str, str]]:
     """Return the entries of a response to ListObjectVersions, and the parameters that select the next page."""
     page = ElementTree.fromstring(body)
     if not page.tag.endswith("ListVersionsResult"):
         raise ValueError("the server cannot list the versions of objects")
     decode = unquote_plus if page.findtext("{*}EncodingType") == "url" else str
-    entries: list[Version | str] = []
+    entries: list[FileVersion | str] = []
     for element in page:
         kind = element.tag.rpartition("}")[2]
         fields = {each.tag.rpartition("}")[2]: each.text or "" for each in element}
         if kind == "CommonPrefixes":
             entries.append(decode(fields.get("Prefix", "")))
-        elif kind in ("Version", "DeleteMarker"):
+        elif kind in ("FileVersion", "DeleteMarker"):
             at = dt.datetime.fromisoformat(fields.get("LastModified", "")).astimezone(dt.UTC)
             contents = fields.get("ETag", ""), int(fields.get("Size") or 0), kind == "DeleteMarker"
-            entries.append(Version(decode(fields.get("Key", "")), fields.get("VersionId") or "null", at, *contents))
+            entries.append(FileVersion(decode(fields.get("Key", "")), fields.get("VersionId") or "null", at, *contents))
     if page.findtext("{*}IsTruncated") != "true":
         return entries, {}
     position = {"key-marker": decode(page.findtext("{*}NextKeyMarker") or "")}

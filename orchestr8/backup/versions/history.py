@@ -23,7 +23,7 @@ _ID = re.compile(r"[0-9a-fA-F]{64}")
 _UNUSED_ID_CHARS = 48
 
 
-class Version(NamedTuple):
+class FileVersion(NamedTuple):
     """A version of a file or a delete marker. ``name`` is relative to the repository."""
 
     name: str
@@ -33,11 +33,11 @@ class Version(NamedTuple):
     size_bytes: int = 0
     is_marker: bool = False
 
-    def has_contents_of(self, other: Version) -> bool:
+    def has_contents_of(self, other: FileVersion) -> bool:
         return not self.is_marker and (self.etag, self.size_bytes) == (other.etag, other.size_bytes)
 
 
-History = Sequence[Version]  # of one file, oldest first and never empty
+History = Sequence[FileVersion]  # of one file, oldest first and never empty
 
 
 class Inventory(msgspec.Struct, frozen=True):
@@ -62,24 +62,24 @@ def is_read_by_restic(name: str) -> bool:
     return name == CONFIG or (name.startswith(DIRECTORIES) and is_named_by_id)
 
 
-def lifetimes(history: History) -> Iterator[tuple[Version, dt.datetime | None]]:
+def lifetimes(history: History) -> Iterator[tuple[FileVersion, dt.datetime | None]]:
     """Yield each version that has contents, and when it was replaced or deleted."""
     for version, successor in zip(history, (*history[1:], None), strict=True):
         if not version.is_marker:
             yield version, successor.at if successor else None
 
 
-def alive_since(history: History, since: dt.datetime) -> list[tuple[Version, dt.datetime | None]]:
+def alive_since(history: History, since: dt.datetime) -> list[tuple[FileVersion, dt.datetime | None]]:
     return [(version, end) for version, end in lifetimes(history) if end is None or end >= since]
 
 
-def expired(history: History, cutoff: dt.datetime) -> list[Version]:
+def expired(history: History, cutoff: dt.datetime) -> list[FileVersion]:
     """Return the versions that ended before ``cutoff``, and the markers that hide nothing else."""
     kept = {version.id for version, _ in alive_since(history, cutoff)}
     return list(takewhile(lambda version: version.id not in kept, history))
 
 
-def version_at(history: History, at: dt.datetime, inventory: Inventory | None) -> Version | None:
+def version_at(history: History, at: dt.datetime, inventory: Inventory | None) -> FileVersion | None:
     """Return the version that a file had just before ``at``. ``inventory`` is the newest from before that time.
 
     With an inventory, the indexes and packs that were pruned since then are included. An intruder could otherwise

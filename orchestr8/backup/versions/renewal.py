@@ -15,7 +15,7 @@ from orchestr8.backup.protocols import TargetFailed
 from orchestr8.backup.s3 import RequestRefused
 from orchestr8.backup.versions import history as files
 from orchestr8.backup.versions.bucket import Bucket, BucketRepository, in_parallel
-from orchestr8.backup.versions.history import INVENTORY, LOCK_TEST, Inventory, Version
+from orchestr8.backup.versions.history import INVENTORY, LOCK_TEST, FileVersion, Inventory
 
 _UPLOAD_TIME = dt.timedelta(hours=1)  # a version is dated from the start of its upload, but listed only at the end
 _THREADS = 4
@@ -52,7 +52,7 @@ class _Pass:
     ) -> None:
         self._repository, self._now, self._keep, self._locks, self._removes = repository, now, keep, locks, removes
         self._entries: set[str] = set()
-        self._expired: list[Version] = []
+        self._expired: list[FileVersion] = []
         self.leak = ""
 
     def run(self, previous: dt.datetime | None) -> None:
@@ -68,7 +68,7 @@ class _Pass:
         elif earlier:  # the repository was deleted, so its inventory can expire too
             self._repository.hide(INVENTORY)
 
-    def _walk(self, since: dt.datetime, unlocked_since: dt.datetime) -> Iterator[tuple[Version, dt.datetime]]:
+    def _walk(self, since: dt.datetime, unlocked_since: dt.datetime) -> Iterator[tuple[FileVersion, dt.datetime]]:
         """Yield the versions to lock, and until when. Meanwhile fill the inventory and remove expired versions."""
         unlocked_since = max(unlocked_since, self._now - self._keep + _UPLOAD_TIME)  # a lock must end in the future
         for history in self._repository.histories():

@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.backup.versions import history as files
 from orchestr8.backup.versions.bucket import Bucket, BucketRepository, in_parallel
-from orchestr8.backup.versions.history import CONFIG, DIRECTORIES, INVENTORY, History, Inventory, Version
+from orchestr8.backup.versions.history import CONFIG, DIRECTORIES, INVENTORY, FileVersion, History, Inventory
 
 _REPOSITORIES_AT_ONCE, _THREADS = 4, 12
 _DOWNLOADS_AT_ONCE = 4
@@ -38,7 +38,7 @@ class Reverted(NamedTuple):
 def download(repository: BucketRepository, at: dt.datetime, directory: Path) -> int:
     """Copy a repository as it was into a directory, without writing to the bucket. Return the number of files."""
 
-    def save(version: Version) -> str:
+    def save(version: FileVersion) -> str:
         path = directory / version.name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(repository.read(version))
@@ -67,7 +67,7 @@ def _revert_repository(repository: BucketRepository, at: dt.datetime, until: dt.
     entries: set[str] = set()
     damage: list[dt.datetime] = []
 
-    def changes() -> Iterator[Version | str]:
+    def changes() -> Iterator[FileVersion | str]:
         for history, wanted in _versions_at(repository, at, inventory):
             current, earlier = history[-1], [each for each in history if each.at < at]
             damage.extend(filter(None, [files.first_damage([earlier])]))
@@ -80,12 +80,12 @@ def _revert_repository(repository: BucketRepository, at: dt.datetime, until: dt.
             elif not current.is_marker:
                 yield current.name
 
-    def apply(change: Version | str) -> bool:
+    def apply(change: FileVersion | str) -> bool:
         if isinstance(change, str):
             repository.hide(change)
         else:
             repository.make_current(change, until)
-        return isinstance(change, Version)
+        return isinstance(change, FileVersion)
 
     done = in_parallel(apply, changes(), _THREADS)
     if done:
@@ -96,7 +96,7 @@ def _revert_repository(repository: BucketRepository, at: dt.datetime, until: dt.
 
 def _versions_at(
     repository: BucketRepository, at: dt.datetime, inventory: Inventory | None
-) -> Iterator[tuple[History, Version | None]]:
+) -> Iterator[tuple[History, FileVersion | None]]:
     """Yield every file that restic would read. Its lock files belong to processes that have ended."""
     for history in repository.histories(_RESTIC_PARTS):
         if files.is_backup_file(history[0].name):

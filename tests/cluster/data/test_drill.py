@@ -18,6 +18,7 @@ from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import database_images
 from tests.cluster.lab import Host, Lab, registry
+from tests.cluster.lab.empty_host import EmptyHost
 from tests.cluster.lab.lab import CLIENT_ADDRESS
 from tests.cluster.manifests import container, deployment, pod
 from tests.support.backup.minio_server import VERSIONED, MinioServer

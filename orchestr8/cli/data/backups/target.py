@@ -101,7 +101,7 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool, lock_days
 @output_option
 @with_cluster
 def show(cluster: Cluster, output_format: str | None) -> None:
-    """Show the target, whether the cluster state is there, and whether the backups are locked."""
+    """Show the target, its copy of the state and its lock."""
     response = cluster.api.get(_PATH)
     if output_format:
         printing.show_object(response, output_format)

@@ -89,7 +89,7 @@ def _finish(options: MasterOptions, source: RestoreSource, done: NewCluster | No
     if options.starts:
         _start(options, settings, restart=done is not None)
     elif done is not None:
-        print_next_steps(done, name, options.file)
+        print_next_steps(done, name, options.file, has_new_keys=source.replaces_keys)
         source.print_volume_advice()
     setup_marker.finish(options.directory)
     if options.also_worker:
@@ -229,20 +229,20 @@ def _print_result(done: NewCluster, source: RestoreSource) -> None:
         echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
 
 
-def print_next_steps(done: NewCluster, name: str, config_file: Path) -> None:
+def print_next_steps(done: NewCluster, name: str, config_file: Path, *, has_new_keys: bool = False) -> None:
     """Print how to start the restored master and bring back the other hosts."""
     echo(
         f"\nRun it:  {start_advice('master')}    "
         f"(or: {suggested_commands.as_root(f'{suggested_commands.program()} master')})"
     )
+    rejoin = "if it still has its data and this master has a former master's address, start it. Otherwise run"
+    rejoin = "reinstall it, and run" if has_new_keys else rejoin
     for other in done.members:
         if other != name:
-            echo(
-                f"\nOn {other}: if it still has its data and this master has a former master's address, start it. "
-                f"Otherwise run (valid once, for one hour):\n  {member_line(other, None, config_file)}"
-            )
+            echo(f"\nOn {other}: {rejoin} (valid once, for one hour):\n  {member_line(other, None, config_file)}")
     echo("\nFor each worker that lost its disk, this host included:  orchestr8 token create --name NODE")
-    _print_worker_advice(done.members[name])
+    if not has_new_keys:
+        _print_worker_advice(done.members[name])
 
 
 def _print_worker_advice(address: str) -> None:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.backup.versions import history as files
-from orchestr8.backup.versions.history import Inventory, Version
+from orchestr8.backup.versions.history import FileVersion, Inventory
 
 PACK, SNAPSHOT = f"data/aa/{'a' * 64}", f"snapshots/{'b' * 64}"
 
@@ -20,7 +20,9 @@ def day(number):
 
 def history(text, name=PACK):
     """Each character is a day: a letter uploads these contents, x adds a delete marker, and a dot does nothing."""
-    return [Version(name, str(n), day(n), each, is_marker=each == "x") for n, each in enumerate(text) if each != "."]
+    return [
+        FileVersion(name, str(n), day(n), each, is_marker=each == "x") for n, each in enumerate(text) if each != "."
+    ]
 
 
 @given(st.text("abx.", max_size=12).filter(lambda text: text.strip(".")), st.integers(0, 13), st.integers(0, 13))
