@@ -284,7 +284,7 @@ def _parse_page(body: bytes) -> tuple[list[FileVersion | str], dict[str, str]]:
         fields = {each.tag.rpartition("}")[2]: each.text or "" for each in element}
         if kind == "CommonPrefixes":
             entries.append(decode(fields.get("Prefix", "")))
-        elif kind in ("FileVersion", "DeleteMarker"):
+        elif kind in ("Version", "DeleteMarker"):
             at = dt.datetime.fromisoformat(fields.get("LastModified", "")).astimezone(dt.UTC)
             contents = fields.get("ETag", ""), int(fields.get("Size") or 0), kind == "DeleteMarker"
             entries.append(FileVersion(decode(fields.get("Key", "")), fields.get("VersionId") or "null", at, *contents))
