@@ -41,11 +41,13 @@ from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
 from orchestr8.master.audit.search import AuditSearch
+from orchestr8.master.cluster_backups.revocations import RevocationGuard
 from orchestr8.master.cluster_backups.route import BackupHandler
 from orchestr8.master.cluster_backups.target_owner import GuardedStreams
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
+from orchestr8.master.drill import closed_if_drill
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
@@ -175,7 +177,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 probe_worker=is_worker_listening,
                 check_program=check_program,
             )
-            await serve_master(settings, context, tls.trust, lifetime, api=api)
+            await serve_master(settings, closed_if_drill(context), tls.trust, lifetime, api=api)
 
     with exclusive_state(data_dir):
         async with trio.open_nursery() as nursery:
@@ -344,7 +346,9 @@ def _backups(
     )
     peers = BackupPeers(manager, lambda address: connect(context.network, address, rpc_service))
     rpc_service.include(peers.service())
-    return BackupHandler(manager, peers, context.names, context.clock)
+    backups = BackupHandler(manager, peers, context.names, context.clock)
+    rpc_service.include(backups.copier.service())
+    return backups
 
 
 def _api_deps(
@@ -420,6 +424,7 @@ def _api_deps(
         wait_for_rules=nodes.rules.wait_for_namespace,
         before_update=snapshot_before_update,
         check_restart=functools.partial(check_restart, trio.Semaphore(limits.WHATIF_AT_ONCE)),
+        watch_revocations=RevocationGuard(store, backups.copier.copy_now).watch if backups is not None else None,
         executor=FairExecutor(context.clock.processor_seconds),
     )
 

@@ -48,11 +48,18 @@ class RecordStore(Protocol):
 
 def read(view: View) -> Record:
     """Return the record. If it is missing or damaged, return an empty one, which the masters refill from disk."""
-    secret = view.get(Secret, KEY.namespace, KEY.name)
+    return record_in(view.get(Secret, KEY.namespace, KEY.name))
+
+
+def record_in(secret: Secret | None) -> Record:
     try:
         return msgspec.json.decode(secret.data.get(_FIELD, b""), type=Record) if secret is not None else Record()
     except ValueError:
         return Record()
+
+
+def with_record(secret: Secret, record: Record) -> Secret:
+    return msgspec.structs.replace(secret, data={_FIELD: msgspec.json.encode(record)})
 
 
 async def update(store: RecordStore, change: Callable[[Record], Record], clock: Clock, names: NameGenerator) -> Record:
@@ -75,5 +82,4 @@ async def update(store: RecordStore, change: Callable[[Record], Record], clock: 
 def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:
     metadata = ObjectMeta(name=KEY.name, namespace=KEY.namespace, uid=uid, creation_timestamp=to_seconds(now))
     before = view.get(Secret, KEY.namespace, KEY.name) or Secret(metadata=metadata, type=_TYPE)
-    after = msgspec.structs.replace(before, data={_FIELD: msgspec.json.encode(record)})
-    return Txn(f"certificates-{uid}", (unchanged(before),), (put(after),))
+    return Txn(f"certificates-{uid}", (unchanged(before),), (put(with_record(before, record)),))

@@ -16,7 +16,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.images.loaded_image import LoadedImage, LoadedImageStatus
 from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_locally_provisioned
+from orchestr8.api.storage.volume import RESTORE_PENDING, SAME_INSTANT, PersistentVolume, is_locally_provisioned
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.backup import archive
 from orchestr8.backup.cluster_repository import STATE_FILE
@@ -66,18 +66,18 @@ def adopt_target(
     secret = view.get(Secret, TARGET_KEY.namespace, target.secret) if target else None
     stored = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
     if target is None or target.address != address or stored != credentials:
-        _apply(state, target_writes(view, address, credentials or "", names, now))
+        apply_writes(state, target_writes(view, address, credentials or "", names, now))
 
 
 def await_target(state: State) -> bool:
     """Hold the scheduled backups until the leader has taken the target over. Return whether there is a target."""
     _, writes = ownership_writes(state.view(), PENDING)
     if writes:
-        _apply(state, writes)
+        apply_writes(state, writes)
     return bool(writes)
 
 
-def request_volume_restores(state: State) -> None:
+def request_volume_restores(state: State, *, same_instant: bool = False) -> None:
     """Ask the leader to restore every volume that we provision, except the temporary copy of a trial restore."""
     for volume in state.view().list(PersistentVolume):
         claim = claim_of(state.view(), volume)
@@ -87,9 +87,9 @@ def request_volume_restores(state: State) -> None:
             if each.kind == claim.kind
         )
         if is_locally_provisioned(volume) and not is_trial:
-            annotations = {**volume.metadata.annotations, RESTORE_PENDING: "latest"}
+            annotations = {**volume.metadata.annotations, RESTORE_PENDING: SAME_INSTANT if same_instant else "latest"}
             marked = with_metadata(volume, annotations=annotations)
-            _apply(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
+            apply_writes(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
 
 
 def await_hosts(state: State, now: dt.datetime, *, assume_down: bool) -> None:
@@ -100,11 +100,11 @@ def await_hosts(state: State, now: dt.datetime, *, assume_down: bool) -> None:
     view = state.view()
     nodes, warnings = view.list(Node), [each for each in view.list(Event) if each.type == "Warning"]
     for node in nodes:
-        _apply(state, (put(_awaited(node, now, assume_down=assume_down)),))
+        apply_writes(state, (put(_awaited(node, now, assume_down=assume_down)),))
     for event in warnings:
-        _apply(state, (Delete(key_of(event)),))
+        apply_writes(state, (Delete(key_of(event)),))
     for image in view.list(LoadedImage) if assume_down else ():  # the nodes that still have it report that again
-        _apply(state, (put(change(image, status=LoadedImageStatus())),))
+        apply_writes(state, (put(change(image, status=LoadedImageStatus())),))
 
 
 def _awaited(node: Node, now: dt.datetime, *, assume_down: bool) -> Node:
@@ -138,11 +138,11 @@ def remove_replaced_node(state: State, own_names: Collection[str], master: str, 
         return ""
     name = found[0].metadata.name
     for each in (*view.pods_on(name), *found):
-        _apply(state, (Delete(key_of(each)),))
+        apply_writes(state, (Delete(key_of(each)),))
     return name
 
 
-def _apply(state: State, writes: tuple[Put | Delete, ...]) -> None:
+def apply_writes(state: State, writes: tuple[Put | Delete, ...]) -> None:
     (result,) = state.apply(encode_batch([Txn("", (), writes)]))
     if result.error:
         raise from_code(result.error, result.message)

@@ -121,6 +121,14 @@ cluster.add_command(unset_address)
 cluster.add_command(maintenance)
 
 
+def _refuse_drill(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
+    if is_set:
+        raise click.UsageError(
+            "a drill runs on one host, which it cuts off from all others. Run this on a spare host: orchestr8 master "
+            "init --restore URL --drill"
+        )
+
+
 @cluster.command(
     epilog="""\b
 Examples:
@@ -139,14 +147,17 @@ Examples:
 @open_ports_option
 @kubeconfig_option
 @restore_options
+@click.option("--drill", is_flag=True, hidden=True, expose_value=False, callback=_refuse_drill)
 def create(
     request: _Request,
     program: Path | None,
     open_ports: bool | None,
     kubeconfig: str | None,
     restore: str | None,
+    at: str | None,
     target_keys: Path | None,
     recovery_key_file: str | None,
+    replace_keys: bool,
 ) -> None:
     """Install orchestr8 on hosts and form a cluster.
 
@@ -157,11 +168,15 @@ def create(
         raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")
     if restore is None and (target_keys or recovery_key_file):
         raise click.UsageError("--target-keys and --recovery-key-file need --restore")
+    if restore is None and at is not None:
+        raise click.UsageError("--at needs --restore")
+    if restore is None and replace_keys:
+        raise click.UsageError("--replace-keys needs --restore")
     output, backup = SetupOutput(), None
     if restore is not None:
         from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
-        backup = RestoreSource(restore, target_keys, recovery_key_file)
+        backup = RestoreSource(restore, target_keys, recovery_key_file, at, replaces_keys=replace_keys)
     try:
         hosts, state = _set_up_hosts(request, program, output, open_ports, backup=backup)
         if state is None:
@@ -260,7 +275,9 @@ def _execute_plans(
         if hosts.backup is None:
             steps = plan.plan_growth(hosts.all, state, manifest)
         else:
-            steps = plan.plan_restore(hosts.all, state, manifest, hosts.backup.label)
+            steps = plan.plan_restore(
+                hosts.all, state, manifest, hosts.backup.label, new_keys=hosts.backup.replaces_keys
+            )
         if request.dry_run:
             _print_plan(steps)
             return None

@@ -12,6 +12,7 @@ from orchestr8.cli.access.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.hosts.setup.host_setup import open_ports_option, start_option, wants_start
 from orchestr8.cli.hosts.setup.public_address import public_address_option
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.objects.operations.rewind import same_instant_option
 from orchestr8.cli.output.failures import reporting_errors, require_root, require_writable
 from orchestr8.util.linux import require_linux
 
@@ -26,6 +27,12 @@ def restore_options(command: Callable[..., None]) -> Callable[..., None]:
             help="Restore the cluster from this backup or backup target when no master is left.",
         ),
         click.option(
+            "--at",
+            metavar="TIME",
+            help="With --restore URL, first return an S3 bucket with versions to this time, such as '2027-03-01 18:00' "
+            "or '2 hours ago'. Use it after an intruder has damaged the backups.",
+        ),
+        click.option(
             "--target-keys",
             type=click.Path(path_type=Path, exists=True),
             metavar="PATH",
@@ -34,6 +41,12 @@ def restore_options(command: Callable[..., None]) -> Callable[..., None]:
         ),
         click.option(
             "--recovery-key-file", type=read_text, metavar="FILE", help="File with the recovery key for --restore."
+        ),
+        click.option(
+            "--replace-keys",
+            is_flag=True,
+            help="With --restore, after a compromise: replace the CA, the recovery key and all tokens, and list the "
+            "Secrets that you must change.",
         ),
     )
     for option in reversed(options):
@@ -47,12 +60,21 @@ def _check_backup(context: click.Context, parameter: click.Parameter, restore: s
     return restore
 
 
+def _check_drill(restore: str | None, *, refused: bool) -> None:
+    if restore is None or not is_address(restore):
+        raise click.UsageError("--drill needs --restore URL, the address of the backup target")
+    if refused:
+        raise click.UsageError(
+            "--drill cannot be combined with --force, --no-start, --data-dir, --config or --public-address"
+        )
+
+
 def _await_restore(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
     if is_set:
         from orchestr8.cli.hosts.setup.init_restore import await_restore
 
         with reporting_errors(api_hints=False):
-            await_restore()
+            await_restore(with_report=True)
         context.exit()
 
 
@@ -63,6 +85,7 @@ Examples (as root):
   ./orchestr8 master init --worker                       # Also run pods on this host
   ./orchestr8 master init --address 10.0.0.1 --no-start  # Set up without starting, to edit settings
   ./orchestr8 master init --restore URL --worker         # Bring back a lost cluster with its data
+  ./orchestr8 master init --restore URL --drill          # Test the backups on a spare host
 
 After a failure, repeat the command to resume. After `orchestr8 up`, the command adopts that cluster with its
 pods and volumes.
@@ -94,6 +117,10 @@ pods and volumes.
     is_flag=True,
     help="With --restore, also restore the volumes from the backup target; --worker and --start imply it.",
 )
+@same_instant_option
+@click.option(
+    "--drill", is_flag=True, help="With --restore URL, test the backups on this spare host, cut off from production."
+)
 # the last step of `cluster create --restore`
 @click.option("--await-restore", is_flag=True, hidden=True, expose_value=False, callback=_await_restore)
 @click.option("--force", is_flag=True, help="With --restore, move existing data aside.")
@@ -110,11 +137,15 @@ def init(
     config: Path | None,
     kubeconfig: str | None,
     restore: str | None,
+    at: str | None,
     with_volumes: bool,
+    same_instant: bool,
     target_keys: Path | None,
     recovery_key: str | None,
     recovery_key_file: str | None,
+    replace_keys: bool,
     force: bool,
+    drill: bool,
 ) -> None:
     """Set up the first master of a cluster.
 
@@ -122,17 +153,29 @@ def init(
     restored from a backup and keeps its CA, objects and names. This host is then the only master until the others
     rejoin. With --worker too, the command returns once the volumes are restored and the applications run.
     """
+    if at is not None and (restore is None or drill):
+        refusal = "--at writes to the target, which a drill never does: omit --at to test the newest backups"
+        raise click.UsageError(refusal if drill else "--at needs --restore")
     if restore is None and (with_volumes or target_keys):
         raise click.UsageError("--with-volumes and --target-keys need --restore")
+    if restore is None and same_instant:
+        raise click.UsageError("--same-instant needs --restore")
+    if drill:
+        _check_drill(restore, refused=bool(force or start is False or data_dir or config or public_address))
+        also_worker = True
+    if replace_keys and (restore is None or drill):
+        raise click.UsageError("--replace-keys needs --restore, and cannot be combined with --drill")
     if restore is not None and members:
         raise click.UsageError("--member cannot be combined with --restore, which takes the members from the backup")
     if members and also_worker:
         raise click.UsageError("--worker needs a quorum: omit --member; other masters can join without it")
     with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration
-        from orchestr8.cli.hosts.setup.first_master import MasterOptions
+        from orchestr8.cli.hosts.setup.first_master import MasterOptions, refuse_drill_host
 
         require_linux()
+        if not drill:
+            refuse_drill_host()
         file = config or configuration.CONFIG_DIR / "master.toml"
         # Use the settings of an existing file, or else the defaults.
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
@@ -159,8 +202,19 @@ def init(
 
             create_cluster(options, existing, members)
         else:
+            from orchestr8.cli.hosts.setup.init_drill import run_drill
             from orchestr8.cli.hosts.setup.init_restore import restore_cluster
             from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 
-            source = RestoreSource(restore, target_keys, recovery_key_file or recovery_key)
-            restore_cluster(options, source, with_volumes=with_volumes, force=force)
+            source = RestoreSource(
+                restore,
+                target_keys,
+                recovery_key_file or recovery_key,
+                at,
+                same_instant=same_instant,
+                replaces_keys=replace_keys,
+            )
+            if drill:
+                run_drill(options, source)
+            else:
+                restore_cluster(options, source, with_volumes=with_volumes, force=force)

@@ -23,7 +23,7 @@ from orchestr8.cli.access.local_master import RESTORED_FROM
 from orchestr8.cli.hosts.firewall.ports import offer_to_open
 from orchestr8.cli.hosts.local import access, installation
 from orchestr8.cli.hosts.nodes import node_control
-from orchestr8.cli.hosts.setup import adoption, roles, setup_marker
+from orchestr8.cli.hosts.setup import adoption, replaced_keys, roles, setup_marker
 from orchestr8.cli.hosts.setup.first_master import MasterOptions, detect_address
 from orchestr8.cli.hosts.setup.former_masters import reachable_masters
 from orchestr8.cli.hosts.setup.host_setup import add_worker_to_master, start_advice, write_own_kubeconfig
@@ -44,7 +44,7 @@ from orchestr8.store.state import State
 from orchestr8.util.names import host_name, host_port
 from orchestr8.util.settings_sources import as_toml
 
-_RPC_PORT = 7443
+RPC_PORT = 7443
 _RESTORE_DROP_IN = "20-restore.toml"
 _WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # overrides the drop-in that `orchestr8 join` wrote
 
@@ -73,24 +73,40 @@ def restore_cluster(options: MasterOptions, source: RestoreSource, *, with_volum
         # A running master would keep writing to the directories that are moved aside.
         with source.archive(keys) as file, lock.exclusive_state(directory):
             done = _replace_state(options, source, file, keys, name, with_volumes=with_volumes, force=force)
-            _write_settings(options.file, name, done, directory)
+            write_settings(options.file, name, done, directory)
             files.write_private(record, f"{source.label}\n".encode(), mode=0o644)
-        _print_result(done)
+        _print_result(done, source)
+    try:
+        _finish(options, source, None if resumes else done, name)
+    finally:
+        replaced_keys.print_report(directory, with_key=True)
+
+
+def _finish(options: MasterOptions, source: RestoreSource, done: NewCluster | None, name: str) -> None:
+    """Run the steps after the state is in place. ``done`` is None if an earlier command has put it there."""
     settings = config.load_master(options.file)
     write_own_kubeconfig(settings, options.kubeconfig)
     if options.starts:
-        _start(options, settings, restart=not resumes)
-    else:
-        print_next_steps(done, name, options.file)
+        _start(options, settings, restart=done is not None)
+    elif done is not None:
+        print_next_steps(done, name, options.file, has_new_keys=source.replaces_keys)
         source.print_volume_advice()
-    setup_marker.finish(directory)
+    setup_marker.finish(options.directory)
     if options.also_worker:
         await_restore()
 
 
-def await_restore() -> None:
-    with access.as_administrator(config.load_master()) as cluster:
-        wait_until_serving(cluster)
+def await_restore(*, with_report: bool = False) -> None:
+    settings = config.load_master()
+    directory = Path(settings.master.data_dir)
+    try:
+        with access.as_administrator(settings) as cluster:
+            wait_until_serving(cluster)
+            if replaced_keys.has_replaced_keys(directory):
+                replaced_keys.await_first_copy(cluster)
+    finally:
+        if with_report:
+            replaced_keys.print_report(directory, with_key=False)
 
 
 def _replace_state(
@@ -106,6 +122,7 @@ def _replace_state(
     directory, now, rng = options.directory, dt.datetime.now(dt.UTC), random.SystemRandom()
     address, replaced, hosts = options.public_address or options.address, "", dict[str, str]()
     members = archive.verify(file, keys).contents.members
+    new_keys = replaced_keys.create_keys(now) if source.replaces_keys else None
     if options.starts:
         hosts = {each: at.rpartition(":")[0].strip("[]") for each, at in members.items()}
         address = address or detect_address(hosts.get(name, ""))
@@ -114,7 +131,9 @@ def _replace_state(
     def adjust(state: State) -> None:
         _require_lost(members, cluster_settings(state.view()).spec.api.address)
         source.adjust(state, now, with_volumes=with_volumes, starts=options.starts)
-        if recovery.await_target(state):
+        if new_keys is not None:
+            replaced_keys.replace_in_state(state, new_keys, directory, now)
+        elif recovery.await_target(state):
             echo("backups resume about three minutes after this master starts, unless the former cluster still runs")
         if options.also_worker:
             addresses = list(filter(None, (address, hosts.get(replaced))))
@@ -124,9 +143,19 @@ def _replace_state(
         (directory / RESTORED_FROM).unlink(missing_ok=True)
 
     async def restore() -> NewCluster:
-        at = host_port(address, _RPC_PORT) if address is not None else None
+        at = host_port(address, RPC_PORT) if address is not None else None
         return await new_cluster.restore_into_new_cluster(
-            file, keys, directory, name, at, force=force, now=now, rng=rng, adjust=adjust, replaces=replaced
+            file,
+            keys,
+            directory,
+            name,
+            at,
+            force=force,
+            new_keys=new_keys,
+            now=now,
+            rng=rng,
+            adjust=adjust,
+            replaces=replaced,
         )
 
     return trio.run(restore)
@@ -136,12 +165,12 @@ def _require_lost(members: dict[str, str], floating_address: str | None) -> None
     """Raise Failure if a master of the backup answers. The floating address also leads to masters added since."""
     addresses = {f"master {name}": at for name, at in members.items()}
     if floating_address:
-        addresses["the floating address"] = host_port(floating_address, _RPC_PORT)
+        addresses["the floating address"] = host_port(floating_address, RPC_PORT)
     if alive := reachable_masters(addresses):
         raise Failure(
             f"the cluster of this backup still answers: {', '.join(f'{each} ({addresses[each]})' for each in alive)}. "
             "Restoring it would create a second cluster, so nothing was restored",
-            "to rehearse, use a host that cannot reach the cluster. To take the running cluster back to a backup, run "
+            "to test the backups, add --drill. To take the running cluster back to a backup, run "
             "`orchestr8 backup restore FILE`. To replace it, run on each of its masters: systemctl stop "
             "orchestr8-master",
             4,
@@ -182,46 +211,48 @@ def _print_join_commands(settings: MasterSettings) -> None:
             token, _ = create_token(cluster, "master" if name in masters else "worker", uses=1, ttl="1h", name=name)
             flags = "" if name not in masters else " --master --worker" if name in nodes else " --master"
             click.echo(f"  {join} {token.text()} --name {name}{flags}{'' if running_tree() else ' --start'}")
+    if replaced_keys.has_replaced_keys(Path(settings.master.data_dir)):
+        return  # no former host is accepted
     if masters:
         echo("Start the masters that still have their data. They rejoin if this master has a former master's address.")
     if nodes:
         _print_worker_advice(address)
 
 
-def _print_result(done: NewCluster) -> None:
-    made_at = done.verified.header.made_at
+def _print_result(done: NewCluster, source: RestoreSource) -> None:
+    made_at, ca = done.verified.header.made_at, "a new CA" if source.replaces_keys else "the cluster CA"
     echo(
-        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and the cluster CA. Later "
+        f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and {ca}. Later "
         "changes are lost. Each volume returns to its own last backup, which may be older."
     )
     if done.aside is not None:
         echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
 
 
-def print_next_steps(done: NewCluster, name: str, config_file: Path) -> None:
+def print_next_steps(done: NewCluster, name: str, config_file: Path, *, has_new_keys: bool = False) -> None:
     """Print how to start the restored master and bring back the other hosts."""
     echo(
         f"\nRun it:  {start_advice('master')}    "
         f"(or: {suggested_commands.as_root(f'{suggested_commands.program()} master')})"
     )
+    rejoin = "if it still has its data and this master has a former master's address, start it. Otherwise run"
+    rejoin = "reinstall it, and run" if has_new_keys else rejoin
     for other in done.members:
         if other != name:
-            echo(
-                f"\nOn {other}: if it still has its data and this master has a former master's address, start it. "
-                f"Otherwise run (valid once, for one hour):\n  {member_line(other, None, config_file)}"
-            )
+            echo(f"\nOn {other}: {rejoin} (valid once, for one hour):\n  {member_line(other, None, config_file)}")
     echo("\nFor each worker that lost its disk, this host included:  orchestr8 token create --name NODE")
-    _print_worker_advice(done.members[name])
+    if not has_new_keys:
+        _print_worker_advice(done.members[name])
 
 
 def _print_worker_advice(address: str) -> None:
     echo("Workers that still have their data reconnect if a master kept its address.")
-    echo("Otherwise run this on each, unless you are only rehearsing a restore:")
+    echo("Otherwise run this on each:")
     echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {address} > {_WORKERS_MASTERS}")
     echo("  systemctl restart orchestr8-worker  # its pods keep running")
 
 
-def _write_settings(config_file: Path, name: str, done: NewCluster, directory: Path) -> None:
+def write_settings(config_file: Path, name: str, done: NewCluster, directory: Path) -> None:
     """Write the settings of the restored master.
 
     If a settings file exists, write a drop-in, which preserves the other settings and overrides the drop-in from

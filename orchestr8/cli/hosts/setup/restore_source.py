@@ -21,7 +21,7 @@ from orchestr8.backup import recovery_keys
 from orchestr8.backup.cluster_repository import cluster_repository, require_credentials
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
-from orchestr8.cli.hosts.setup import restore_time
+from orchestr8.cli.hosts.setup import replaced_keys, restore_time
 from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.options.times import parse_time
 from orchestr8.cli.output import printing
@@ -43,8 +43,19 @@ _FILES = (*_VARIABLES, addresses.CA_CERTIFICATE, addresses.SSH_KEY, addresses.KN
 class RestoreSource:
     """Provides the archive and adjusts its state. The constructor raises BadRequest if the arguments are unusable."""
 
-    def __init__(self, source: str, keys_path: Path | None, key_text: str | None, at: str | None = None) -> None:
+    def __init__(
+        self,
+        source: str,
+        keys_path: Path | None,
+        key_text: str | None,
+        at: str | None = None,
+        *,
+        same_instant: bool = False,
+        replaces_keys: bool = False,
+    ) -> None:
+        self.replaces_keys = replaces_keys
         self._source = source
+        self._same_instant = same_instant
         self._is_target = addresses.is_address(source)
         self._is_bucket = source.strip().startswith("s3:")
         if at is not None and not self._is_bucket:
@@ -69,12 +80,14 @@ class RestoreSource:
     @property
     def label(self) -> str:
         """Return the target's address and time, or the file's name, which stay the same on another host."""
+        suffix = replaced_keys.LABEL_SUFFIX if self.replaces_keys else ""
         if self.at is not None:
-            return f"{self._source} at {self.at.astimezone(dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
-        return self._source if self._is_target else Path(self._source).name
+            return f"{self._source} at {self.at.astimezone(dt.UTC):%Y-%m-%d %H:%M:%S} UTC{suffix}"
+        return (self._source if self._is_target else Path(self._source).name) + suffix
 
     def recovery_keys(self, local_keys: tuple[RecoveryKey, ...] = ()) -> tuple[RecoveryKey, ...]:
         """Return the given key and those of this host. Prompt for a key if there is none."""
+        local_keys = () if self.replaces_keys else local_keys  # an interrupted run has left its new key here
         if self._key_text is None and not local_keys:
             is_typed = sys.stdin.isatty()
             self._key_text = (
@@ -87,7 +100,7 @@ class RestoreSource:
     def bundle(self) -> tuple[str, bytes]:
         """Return the value of --restore for another host, and a tar archive of the keys and any backup file."""
         contents = {"key": self.recovery_keys()[0].text(), **{f"keys/{k}": v for k, v in self._credentials.items()}}
-        buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{self.label}"
+        buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{Path(self._source).name}"
         with tarfile.open(fileobj=buffer, mode="w", dereference=True) as bundle:
             for name, text in contents.items():
                 entry = tarfile.TarInfo(name)
@@ -109,7 +122,11 @@ class RestoreSource:
             try:
                 file = trio.run(recovery.fetch_newest, repository, keys, directory, now, _warn)
             except Orchestr8Error as error:
-                if advice := self._describe_damage(is_thorough=True):
+                hints = (
+                    replaced_keys.wrong_address_advice(error, self._source, keys[0]),
+                    self._describe_damage(is_thorough=True),
+                )
+                if advice := ". ".join(filter(None, hints)):
                     raise Failure(f"cannot read the cluster state: {error.message}", advice) from error
                 raise
             echo("fetched the cluster state from the target")
@@ -133,8 +150,10 @@ class RestoreSource:
         if with_volumes and not has_target:
             raise BadRequest("--with-volumes needs a backup target, but this backup has none: use --restore URL")
         self._with_volumes = with_volumes or (starts and has_target)
+        if self._same_instant and not self._with_volumes:
+            raise BadRequest("--same-instant applies to the restore of the volumes: add --with-volumes")
         if self._with_volumes:
-            recovery.request_volume_restores(state)
+            recovery.request_volume_restores(state, same_instant=self._same_instant)
             for volume in self._volumes:
                 if (claim := volume.spec.claim_ref) and read_backup_status(volume).last is None:
                     _warn(f"this state records no backup of the claim {claim.namespace}/{claim.name}")
