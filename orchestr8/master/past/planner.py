@@ -119,7 +119,9 @@ async def _plan_data(api: RequesterApi, plan: RewindPlan, versions: Mapping[str,
     plan.workloads = [key_in(api, each) for each in boundary.workloads]
     unprotected = by_claim(find_unprotected(api, plan.workloads, [NamespaceVersion(api)]))
     for claim in plan.claims:
-        await plan.data.add_claim(versions[claim], moment, unprotected.get(claim), had_data=True)
+        await plan.data.add_claim(
+            versions[claim], moment._replace(may_be_of_backup=True), unprotected.get(claim), had_data=True
+        )
     return plan
 
 

@@ -276,6 +276,8 @@ async def test_node_restore_takes_an_application_to_one_instant(applications, au
 @pytest.mark.parametrize("command", [f"volume restore {FILES} --from latest", "database restore db --from {backup}"])
 async def test_restore_of_one_part_states_the_gap_and_can_take_the_other_too(applications, autojump_clock, command):
     async with applications() as cluster:
+        await cluster.world.workers["w1"].host.volumes.disks.take_periodic(cluster.storage.volume(FILES).metadata.name)
+        await write_more(cluster, "shop")  # the backup is newer than that snapshot
         agreeing = await make_database_newer(cluster)
         command = command.format(backup=cluster.storage.backups[volume_repository("default", ROWS)][-2][0].id)
         await cluster.run("set env deploy/shop LATER=1")

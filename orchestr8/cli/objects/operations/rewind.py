@@ -125,7 +125,7 @@ def data_request(namespace: str, applications: Sequence[str], time: str, part: s
             f"nothing was changed, because {', '.join(applications)} share the data of {part}. Take each of them back "
             "with `orchestr8 rollback app/NAME --at TIME`, or omit --same-instant"
         )
-    at = dt.datetime.fromisoformat(time).replace(microsecond=0) + dt.timedelta(seconds=1)  # times are rounded down
+    at = dt.datetime.fromisoformat(time) + dt.timedelta.resolution  # a rewind takes the backups from before its time
     return RewindRequest(namespace, applications[0], at.isoformat(), objects=False)
 
 

@@ -29,11 +29,15 @@ from orchestr8.rpc.methods.volumes import SnapshotInfo
 
 
 class DataMoment(NamedTuple):
-    """A time, and the restore ``point`` of that time if there is one. ``is_undo`` marks the point of a rewind."""
+    """A time, and the restore ``point`` of that time if there is one. ``is_undo`` marks the point of a rewind.
+
+    A time that ``may_be_of_backup`` gets that backup even if a recent snapshot precedes it.
+    """
 
     at: dt.datetime
     point: str = ""
     is_undo: bool = False
+    may_be_of_backup: bool = False
 
 
 class EarlierClaimData(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -104,7 +108,7 @@ class ClaimVersions(NamedTuple):
         """Return whether the backup target may have better data than the nodes."""
         if moment.is_undo or self._named(moment) is not None:
             return False
-        return bool(postgres_version_of(self.claim)) or self._recent(moment.at) is None
+        return moment.may_be_of_backup or bool(postgres_version_of(self.claim)) or self._recent(moment.at) is None
 
     def choose(self, moment: DataMoment) -> EarlierClaimData | None:
         """Raises Conflict for a time in a gap of the archive, and for an undo whose snapshot is gone."""
@@ -119,7 +123,7 @@ class ClaimVersions(NamedTuple):
             return self.first_trashed_after(at)
         if self.target is not None and (exact := self.target.replay_until(at)) and exact.claim == self.claim:
             return EarlierClaimData.of_backup(exact)
-        if (recent := self._recent(at)) is not None:
+        if not moment.may_be_of_backup and (recent := self._recent(at)) is not None:
             return self._data(recent)
         found = [self._data(each) for each in self.stored if each.snapshot and each.at <= at]
         found += (EarlierClaimData.of_backup(each) for each in self._backups() if each.at < at)
@@ -131,11 +135,10 @@ class ClaimVersions(NamedTuple):
         That is known only of the newest version, because retention may have removed the one that followed another.
         """
         until = None
-        if data.entry is None and data.at >= max(self.times(), default=data.at):
-            if data.record is not None and data.record.base is None:
-                until = self.protected_until
-            elif data.snapshot and not self.unread:  # a change would have caused another snapshot by then
-                until = now - dt.timedelta(seconds=PERIODIC_SNAPSHOT_SECONDS)
+        if data.record is not None and data.record.base is None:
+            until = self.protected_until if all(each.at <= data.at for each in self._backups()) else None
+        elif data.snapshot and data.entry is None and not self.unread and data.at >= max(self.times()):
+            until = now - dt.timedelta(seconds=PERIODIC_SNAPSHOT_SECONDS)  # a change would have caused another by then
         return span_of(self.claim, data.at, until and min(at, until))
 
     def first_trashed_after(self, at: dt.datetime) -> EarlierClaimData | None:
