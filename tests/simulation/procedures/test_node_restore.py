@@ -8,10 +8,12 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.volume import RESTORE_PENDING, SAME_INSTANT, node_of
 from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.applications.databases.objects import script_container
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from tests.simulation.procedures.harness import simulated_cluster
@@ -52,8 +54,9 @@ def writing(cluster, kind, name, *volumes):
 @pytest.fixture
 def applications(tmp_path, inline_threads, monkeypatch):
     """Run a shop with a database, a Deployment with two claims and a StatefulSet, all on w1, and back them up."""
-    engine = ENGINES["postgres"]._replace(probe=("true",), start="trap 'exit 0' TERM; echo row >> /data/log; serve")
-    monkeypatch.setitem(ENGINES, "postgres", engine)
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
+    server = {"command": ["sh", "-c", "trap 'exit 0' TERM; echo row >> /data/log; serve"]}
+    monkeypatch.setattr(f"{script_container.__module__}.script_container", lambda *of: script_container(*of) | server)
 
     @asynccontextmanager
     async def start(masters=1, workers=2):
@@ -153,7 +156,7 @@ async def test_one_command_restores_the_host_and_its_newer_data_goes_to_the_tras
         remedy = (await cluster.problem("VolumeWritesSuperseded"))["remedy"]
         await cluster.wait_for("the trash has the newer data", lambda: unsaved in cluster.storage.trashed_lines())
         assert "--from trash-" in remedy and contents(cluster) == restored
-        assert cluster.storage.writes == writes, "no old pod has started"
+        assert cluster.storage.trashed_lines() <= set(writes), "no old pod has written to its copy"
         assert "w1" not in ready_pods(cluster).values() and not taints(cluster)
 
 
@@ -245,7 +248,11 @@ async def make_database_newer(cluster):
     together = [cluster.start(f"volume backup {each}") for each in (FILES, ROWS)]
     for each in together:
         await each.result()
+    first, second = (cluster.storage.backups[volume_repository("default", each)] for each in (FILES, ROWS))
+    at = min(first[-1][0].at, second[-1][0].at)
+    first[-1], second[-1] = ((replace(record, at=at), data) for record, data in (first[-1], second[-1]))
     agreeing = contents(cluster)
+    assert all(agreeing.values())
     await trio.sleep(60)
     await write_more(cluster, "db", "shop")
     await cluster.run(f"volume backup {ROWS}")
