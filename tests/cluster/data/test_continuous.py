@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import itertools
 import json
 
 import pytest
@@ -23,12 +24,12 @@ def test_backups_are_of_one_instant(cluster: Cluster, space: Space, s3: Garage, 
         return json.loads(volume_of(space, name)["metadata"]["annotations"][BACKUP_STATUS])
 
     def back_up(*names: str) -> None:
-        """Move the last backups into the past, which makes their group due."""
-        earlier = f"{dt.datetime.now(dt.UTC) - dt.timedelta(hours=6):%FT%T}Z"
-        for name in names:
+        """Move the last backups into the past. The group is due once the last of them has been moved."""
+        now, earlier = (f"{dt.datetime.now(dt.UTC) - dt.timedelta(hours=each):%FT%T}Z" for each in (0, 6))
+        for at, name in itertools.product((now, earlier), names):
             aged = status(name)
-            aged["last"]["at"] = earlier
-            aged["watch"] = aged.get("watch", {}) | {"at": earlier, "unsavedSince": earlier}
+            aged["last"]["at"] = at
+            aged["watch"] = {"version": "unknown"} | aged.get("watch", {}) | {"at": at, "unsavedSince": at}
             volume = volume_of(space, name)["metadata"]["name"]
             cluster.cli("annotate", "--overwrite", "pv", volume, f"{BACKUP_STATUS}={json.dumps(aged)}")
         for name in names:

@@ -83,6 +83,16 @@ async def test_an_idle_cluster_uploads_and_writes_nothing_and_stays_up_to_date(s
         assert len(backups(cluster, "shop-data")) == counts["volumes/default/shop-data"]
 
 
+async def test_manual_backups_of_one_volume_do_not_delay_the_other(start, autojump_clock):
+    async with start() as cluster:
+        for number in range(3):
+            for claim in CLAIMS:
+                cluster.storage.write(claim, str(number))
+            await cluster.run("volume backup shop-data")
+            await trio.sleep(90)
+        assert saved(cluster, "shop-media")
+
+
 async def test_a_claim_with_a_schedule_keeps_it_and_shows_the_risk(start, autojump_clock):
     async with start() as cluster:
         await cluster.run("annotate pvc/shop-media 'orchestr8.io/backup-schedule=@every 24h'")

@@ -62,11 +62,15 @@ def watched_groups(view: View) -> Sequence[Group]:
 
 
 def due_at(group: Group, now: dt.datetime) -> dt.datetime | None:
-    """Return when the group's next backup starts, or None if nothing has changed."""
-    if all(each.watch.unsaved_since is None for each in group):
+    """Return when the group's next backup starts, or None if nothing has changed.
+
+    A backup of one volume alone does not delay the others.
+    """
+    changed = [past_time(each.saved_at, now) for each in group if each.watch.unsaved_since is not None]
+    if not changed:
         return None
-    period = dt.timedelta(seconds=max(each.watch.period_seconds for each in group))
-    return max(past_time(each.saved_at, now) for each in group) + period
+    runs = [past_time(each.watch.at, now) for each in group if each.watch.version]
+    return max([min(changed), *runs]) + dt.timedelta(seconds=max(each.watch.period_seconds for each in group))
 
 
 def _build_groups(view: View) -> list[Group]:
