@@ -91,7 +91,8 @@ class Fleet:
 
         def compare_one(application: Application) -> list[str]:
             try:
-                violations = application.compare()
+                with application.turn:
+                    violations = application.compare()
             except httpx.HTTPError as error:
                 violations = [f"it does not work: {error}"]
             return [f"{application.name}: {each}" for each in violations]

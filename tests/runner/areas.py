@@ -130,12 +130,12 @@ AREAS = {
         unused_by=_WITHOUT_APPLICATIONS,
     ),
     "volumes": Area(
-        "api/storage master/storage master/volume_rules master/operations cli/data/volumes worker/agent/storage "
-        "worker/agent/volumes worker/agent/host/volumes",
+        "api/storage master/storage master/volume_rules master/operations master/node_restore cli/data/volumes "
+        "worker/agent/storage worker/agent/volumes worker/agent/host/volumes",
         "simulation/operations simulation/replication integration/master/storage integration/worker/agent/volumes "
         "integration/cli/data cluster/volumes cluster/data/test_[rst]*.py "
-        "cluster/data/test_confinement.py cluster/test_full_disk.py simulation/procedures simulation/combinations "
-        "fleet",
+        "cluster/data/test_confinement.py cluster/data/test_continuous.py cluster/data/test_lost.py "
+        "cluster/test_full_disk.py simulation/procedures simulation/combinations fleet",
         "storage nfs full_disk replicated",
     ),
     "backups": Area(
@@ -144,7 +144,7 @@ AREAS = {
         "worker/network/drill.py",
         "integration/backup integration/cli/data simulation/restore cluster/test_backups.py "
         "cluster/data/test_drill.py cluster/data/test_replaced_keys.py cluster/data/test_restore.py "
-        "cluster/data/test_schedule.py fleet",
+        "cluster/data/test_locked_backups.py cluster/data/test_schedule.py fleet",
     ),
     "databases": Area(
         "master/clones master/databases applications/databases cli/applications/databases cli/data/clone.py",

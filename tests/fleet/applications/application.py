@@ -37,7 +37,7 @@ class Application:
     def __init__(self, shell: Shell, cleanup: ExitStack) -> None:
         self.shell, self.cleanup, self.record = shell, cleanup, Record()
         self.failures: list[str] = []  # of the requests that ``Fleet.writing`` has sent
-        self._turn = threading.Lock()  # Gitea refuses one of two concurrent uploads to an issue
+        self.turn = threading.Lock()  # Gitea refuses one of two concurrent uploads to an issue
         self.host = f"{self.name}.example.test"
         self.version, self.edition = self.versions[0], 1
         self.project = shell.cluster.lab.directory / self.name  # on the operator's own computer, so it is never lost
@@ -136,7 +136,7 @@ class Application:
 
     def write(self, kind: Kind) -> Write:
         """Write once, without a retry. Raises httpx.HTTPError."""
-        with self._turn:
+        with self.turn:
             write = self.record.begin(kind, time.time())
             name = write.name
             path = self.write_row(name) if kind is Kind.ROW else self.write_file(f"{name}.txt", write.content)

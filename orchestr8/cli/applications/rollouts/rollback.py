@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from orchestr8.cli.applications.rollouts.rollout import (
+    check_same_instant,
     selected_workloads,
     to_point_option,
     undo_rollouts,
@@ -89,8 +90,7 @@ def rollback(
         if options["wait"] and not options["dry_run"]:
             wait_for_rollback(cluster, workloads_among(cluster, plan["restarted"], request.namespace), wait_seconds)
         return
-    if options["same_instant"] and not with_data and point is None:
-        raise click.UsageError("--same-instant needs --at, --with-data or --to-point: a plain rollback changes no data")
+    check_same_instant(options["same_instant"], with_data, point)
     interactive = not with_data and point is None and not to_revision
     has_timeline = is_app and interactive and print_timeline(cluster, items[0])
     if has_timeline and _is_deleted(cluster, items[0]):

@@ -15,7 +15,14 @@ from orchestr8.cli.applications.rollouts import revision_picker
 from orchestr8.cli.applications.rollouts.timeline import print_restore_points
 from orchestr8.cli.objects.operations import commands as operations
 from orchestr8.cli.objects.operations.releases import check_no_release
-from orchestr8.cli.objects.operations.rewind import RewindRequest, include_option, rewind, roll_out, target_of
+from orchestr8.cli.objects.operations.rewind import (
+    RewindRequest,
+    include_option,
+    rewind,
+    roll_out,
+    same_instant_option,
+    target_of,
+)
 from orchestr8.cli.objects.operations.rollout_waits import (
     wait_for_application,
     wait_for_followers,
@@ -150,6 +157,7 @@ Examples:
 @with_data_option
 @to_point_option
 @include_option
+@same_instant_option
 @yes_option
 @with_selection_options
 @with_cluster
@@ -158,7 +166,13 @@ def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, *
 
     To restore other fields, other kinds or a deleted object, use `orchestr8 revert`.
     """
+    check_same_instant(options["same_instant"], options["with_data"], options["to_point"])
     undo_rollouts(cluster, what, selection, **options)
+
+
+def check_same_instant(same_instant: bool, with_data: bool, point: str | None) -> None:
+    if same_instant and not with_data and point is None:
+        raise click.UsageError("--same-instant needs --with-data or --to-point: a plain rollback changes no data")
 
 
 @rollout.command()

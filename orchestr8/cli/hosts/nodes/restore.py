@@ -37,7 +37,7 @@ Examples:
 @yes_option
 @with_cluster
 def restore(cluster: Cluster, name: str, same_instant: bool, dry_run: bool, yes: bool) -> None:
-    """Restore everything that a lost host held, on the other nodes.
+    """Restore what a lost host held on the other nodes.
 
     The command shows what each application loses, and asks. It then restores the volumes and databases from the backup
     target, replaces all pods of the node, and waits until their sites answer. StatefulSet pods are replaced too, so

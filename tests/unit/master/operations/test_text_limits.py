@@ -28,6 +28,7 @@ PARAMETERS = api.PARAMETERS | {
     api.RELEASE: api.ReleaseParameters,
     api.DATABASE_UPGRADE: UpgradeParameters,
     api.WATCH: api.ReleaseParameters,
+    api.NODE_RESTORE: api.NodeRestoreParameters,
     DRAIN: DrainParameters,
     CLONE: CloneParameters,
 }
