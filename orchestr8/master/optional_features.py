@@ -23,6 +23,7 @@ MODULES = (
     "orchestr8.master.drain.route",
     "orchestr8.master.explain.route",
     "orchestr8.master.hosts.builds",
+    "orchestr8.master.node_restore.route",
     "orchestr8.master.operation_types",
     "orchestr8.master.past.route",
     "orchestr8.master.past.site_route",

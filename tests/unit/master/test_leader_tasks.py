@@ -23,7 +23,7 @@ NOT_QUEUED = {
     "its work depends on the hosts and on administrators, and requests must not delay it": {
         *("tls.renew_when_due", "keeper.run", "run_rotations", "context.encryption.run", "backups.run"),
         *("drive_upgrades", "masters.follow", "maintain_service", "prober.run", "notifier.watch_quorum"),
-        *("record_store_events", "record_lost_writes", "_report_readiness", "oidc.run"),
+        *("record_store_events", "record_lost_writes", "_report_readiness", "oidc.run", "predecessor.run"),
     },
     "each namespace has a CPU share": {"run_scheduler", "leader_tasks"},
     "it follows writes or requests that were queued, in bounded batches": {
