@@ -89,7 +89,9 @@ def destination(
         raise BadRequest(problem)
     if (directory := layout.host_directory) is not None:
         _check_not_shared(view, volume, directory.path, node)
-        directory = msgspec.structs.replace(directory, must_be_empty=not is_on(view, volume, node))
+        # A node that has returned still has the volume's old files in that directory. They go to its trash.
+        has_own_files = is_on(view, volume, node) or node.metadata.name in storage.old_copy_reasons(volume)
+        directory = msgspec.structs.replace(directory, must_be_empty=not has_own_files)
         layout = msgspec.structs.replace(layout, host_directory=directory)
     return Destination(node, layout, storage_class, REPLACED if own is not None and own.is_ready else SUPERSEDED)
 
