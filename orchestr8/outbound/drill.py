@@ -65,7 +65,7 @@ def is_own_address(host: str, own_networks: Sequence[str]) -> bool:
 def refuse_outbound_connections(own_networks: Sequence[str]) -> None:
     """Make every TCP connection from this process to another host fail, for the rest of its life.
 
-    The firewall must let restic reach a target whose addresses change, and cannot tell it from its parent. An audit
+    The firewall must let restic reach a target whose addresses change, and treats it like its parent. An audit
     hook (PEP 578) sees each socket of this process, whichever feature or library opens it, and none of restic's.
     """
 

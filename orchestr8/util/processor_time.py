@@ -1,4 +1,4 @@
-"""Adds up the processor time that one piece of work spends in threads and in other programs."""
+"""Adds up the CPU time that one piece of work spends in threads and in other programs."""
 
 from __future__ import annotations
 

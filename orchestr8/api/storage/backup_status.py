@@ -73,7 +73,7 @@ class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", o
 
 
 class BackupCost(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """What one continuous backup took, in seconds. ``check`` is the processor time of a search for changes."""
+    """What one continuous backup took, in seconds. ``check`` is the CPU time of a search for changes."""
 
     processor: float = 0.0
     check: float = 0.0

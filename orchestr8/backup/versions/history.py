@@ -2,7 +2,7 @@
 
 restic never changes a file, so a version lives from its upload until the delete marker of a prune. Object lock does not
 protect markers, and without them a repository would refer to packs that expired long ago. Each renewal therefore also
-stores a locked ``Inventory``, which tells the files of that day from older ones.
+stores a locked ``Inventory``, which distinguishes the files of that day from older ones.
 """
 
 from __future__ import annotations

@@ -144,7 +144,7 @@ class FeatureDeps:
     - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
     - ``audit`` is None if audit logging is disabled.
     - ``ask_master_host`` inspects or reboots the host of a master.
-    - ``predecessor_seen_fn`` returns when this master last heard from another leader, if it has.
+    - ``predecessor_seen_fn`` returns when this master was last in contact with another leader, if ever.
     """
 
     store: ApiStore

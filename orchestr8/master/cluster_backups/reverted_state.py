@@ -15,7 +15,7 @@ from orchestr8.store.state import State
 
 
 def mark_reverted(state: State, now: dt.datetime) -> None:
-    """Lock everything anew, and replace the data that nodes have, which is an intruder's or from a wrong time."""
+    """Lock everything again, and replace the data that nodes have, which is an intruder's or from a wrong time."""
     view = state.view()
     pending = (each for each in view.list(PersistentVolume) if RESTORE_PENDING in each.metadata.annotations)
     writes = [

@@ -103,7 +103,7 @@ class NodeRestorePlan(_Record, frozen=True):
 
 
 def check_is_lost(view: View, name: str, problems: Iterable[Problem], now: dt.datetime) -> None:
-    """Raise Conflict if the host is alive. The ``problems`` of the cluster's status tell whether it answers pings."""
+    """Raise Conflict if the host is alive. The ``problems`` of the cluster's status show whether it answers pings."""
     if (node := view.get(Node, "", name)) is None:
         return
     if not is_silent(node):

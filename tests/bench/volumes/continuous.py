@@ -1,7 +1,7 @@
 """``python -m tests.bench.volumes.continuous``: what continuous backups cost a node and an S3 target. It needs root.
 
 A node's real code backs up btrfs volumes to MinIO. The dates are simulated, so that a day takes minutes, with every
-backup, check and prune of that day. Processor time is that of this process and its programs, without MinIO.
+backup, check and prune of that day. CPU time is that of this process and its programs, without MinIO.
 """
 
 from __future__ import annotations
@@ -183,7 +183,7 @@ async def _measure(root: Path, server: MinioServer, counters, options: argparse.
         volume.costs = Counter()
         await volume.tidy(_START + dt.timedelta(hours=1), prunes=True)
         print(
-            f"{title} {sizes}: the first backup took {volume.first['seconds']:.0f} s of processor time and "
+            f"{title} {sizes}: the first backup took {volume.first['seconds']:.0f} s of CPU time and "
             f"{volume.first['requests']} requests; each later one {each['seconds']:.1f} s (metered at "
             f"{volume.metered_seconds:.1f} s), {each['requests']:.0f} requests and {each['bytes'] / MIB:.1f} MiB; "
             f"tidying {volume.costs['seconds']:.1f} s"

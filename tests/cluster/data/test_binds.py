@@ -134,6 +134,9 @@ def test_bind_mounts_survive_mistakes_and_a_lost_host(cluster: Cluster, space: S
     cluster.repair()
     until("the newer writes are reported", lambda: problems().get("VolumeWritesSuperseded", ""), holds=bool, seconds=90)
     assert f"outage is in {PROJECT}/postgres" in problems()["VolumeWritesSuperseded"]
+    for node in (old, new):  # each still has the volume's earlier files
+        cli(f"volume restore {DATABASE} --from latest --to {node.name} --yes")
+        assert node_of(volume_of(space, DATABASE)) == node.name and rows() >= before_backup
 
     new.run(["sh", "-c", f"mv {PROJECT}/postgres {PROJECT}/gone; mkdir {PROJECT}/postgres"])
     cli("rollout restart deploy/db")

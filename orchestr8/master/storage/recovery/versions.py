@@ -87,7 +87,7 @@ def present_span(view: View, namespace: str, claim: str, now: dt.datetime) -> Da
 
 
 def restorable_span(view: View, claim: str, volume: PersistentVolume, now: dt.datetime) -> DataSpan | None:
-    """Return the time of the newest data in the target, as far as the cluster's state tells it."""
+    """Return the time of the newest data in the target, as far as the cluster's state shows it."""
     status, until = read_backup_status(volume), protected_until(view, volume, now)
     if until is None or status.last is None:
         return None

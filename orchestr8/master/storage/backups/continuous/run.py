@@ -138,7 +138,7 @@ async def _back_up_apart(deps: FeatureDeps, group: Group, failed: _Outcome, run:
         with suppress(Orchestr8Error):
             at = deps.clock.now()
             await BackupRunner(deps, volume.bound).back_up(run.progress, is_manual=False)
-            elapsed = trio.current_time() - started  # stands in for its processor time
+            elapsed = trio.current_time() - started  # stands in for its CPU time
             cost = replace(result.cost, processor=result.cost.processor + elapsed)
             outcome = _Outcome(at, {volume.name: replace(result, backup=None, cost=cost)})
             update = partial(_with_result, volume, outcome, elapsed)
