@@ -24,7 +24,7 @@ def closed_if_drill(context: MasterContext) -> MasterContext:
 
 @dataclass(frozen=True, slots=True)
 class _OwnHostOnly:
-    """Production's hosts have certificates of the same CA, so only their address separates them from the drill's worker."""
+    """Production has certificates of the same CA, so only the address identifies the drill's worker."""
 
     network: Network
     own_networks: Sequence[str]

@@ -12,8 +12,9 @@ import pytest
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.backup_policy import COMMAND, SCHEDULE
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
+from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.listing import state_problems
@@ -21,7 +22,9 @@ from orchestr8.master.storage.health.availability import unavailable_data
 from orchestr8.master.storage.health.backups import ClaimedVolume, backup_coverage, claimed_volumes
 from orchestr8.master.storage.health.metrics import write_volume
 from orchestr8.master.storage.health.superseded import superseded_problems
+from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK
+from orchestr8.master.volume_rules.volume_backups import next_backup_at
 from orchestr8.master.whatif.volumes import lost_volume_notes
 from orchestr8.util.exposition import Exposition
 from tests.support.master.status import holding
@@ -127,6 +130,29 @@ def test_lost_database_is_reported_with_what_its_archive_can_restore(archive, re
     found = problems(TARGET, DEAD, node("w2"), *claimed(backup={**BACKED_UP, "archive": archive}))
     assert found[0].cause.endswith(f"it has a WAL archive that can restore {reach}, and {BACKUP}")
     assert "ArchiveDelayed" not in [each.reason for each in found]
+
+
+def test_status_names_the_volumes_whose_interval_has_grown():
+    def watched(name, **watch):
+        return claimed(name, backup={**BACKED_UP, "watch": {"at": "2026-11-24T09:00:00Z", "version": "1", **watch}})
+
+    objects = [*watched("small"), *watched("large", periodSeconds=1_710), *watched("slow", cost={"elapsed": 390})]
+    assert backup_coverage(holding(TARGET, node("w1"), *objects), NOW)["line"] == (
+        "3 of 3 up to date (at most 6m21s of writes at risk, 3 as a live copy); too costly to back up within 5m of a "
+        "change: shop/large within 30m, shop/slow within 10m"
+    )
+
+
+@pytest.mark.parametrize(
+    ("archive", "is_due"),
+    [({"idleHead": "u1"}, False), ({}, True), ({"idleHead": "u1", "lostAt": "2026-11-24T11:00:00Z"}, True)],
+)
+def test_database_gets_its_scheduled_backup_only_after_a_write(archive, is_due):
+    archive = {"epoch": "e1", "ranges": [[LONG_AGO, "2026-11-24T09:00:10Z"]], **archive}
+    claim, volume = claimed(backup={**BACKED_UP, "archive": archive})
+    claim = with_metadata(claim, labels={ENGINE_LABEL: "postgres"}, annotations={SCHEDULE: "7 * * * *"})
+    view = holding(TARGET, node("w1"), claim, volume)
+    assert (next_backup_at(view, read_target(view), volume, claim, NOW) <= NOW) == is_due
 
 
 @pytest.mark.parametrize(
