@@ -136,10 +136,21 @@ def remove_replaced_node(state: State, own_names: Collection[str], master: str, 
     found = named or [node for node in nodes if not set(addresses).isdisjoint(node.internal_addresses)]
     if len(found) != 1:  # hosts in different sites may have the same private address
         return ""
-    name = found[0].metadata.name
-    for each in (*view.pods_on(name), *found):
+    _remove_node(state, found[0])
+    return found[0].metadata.name
+
+
+def remove_other_nodes(state: State, own_names: Collection[str]) -> list[str]:
+    """Remove every other host's node, and return their names. New keys shut them out, so nothing waits for them."""
+    others = [node for node in state.view().list(Node) if node.metadata.name not in own_names]
+    for node in others:
+        _remove_node(state, node)
+    return [node.metadata.name for node in others]
+
+
+def _remove_node(state: State, node: Node) -> None:
+    for each in (*state.view().pods_on(node.metadata.name), node):
         apply_writes(state, (Delete(key_of(each)),))
-    return name
 
 
 def apply_writes(state: State, writes: tuple[Put | Delete, ...]) -> None:

@@ -42,6 +42,10 @@ def address_for_key(address: str, key: RecoveryKey) -> str:
     return f"{location}/key-{key.id[:8]}{query}"
 
 
+def is_key_directory(address: str) -> bool:
+    return _KEY_DIRECTORY.search(address.partition("?")[0].rstrip("/")) is not None
+
+
 def _split(address: str) -> tuple[str, str]:
     location, separator, query = address.partition("?")
     return _KEY_DIRECTORY.sub("", location.rstrip("/")), separator + query

@@ -12,7 +12,7 @@ from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.status.problems.owners import top_owner
-from orchestr8.master.storage.health.backups import claimed_volumes, describe_backup
+from orchestr8.master.storage.health.backups import claimed_volumes, describe_restorable
 from orchestr8.master.volume_rules.csi_volumes import bound_csi_volumes
 from orchestr8.master.volume_rules.matching import hostname_of
 from orchestr8.master.volume_rules.unprotected import all_unprotected
@@ -38,8 +38,8 @@ def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now
     lost.sort(key=lambda pair: pair[1].last is not None)
     notes = [
         f"Claim {each.namespace}/{each.claim} keeps its data on node {node_of(each.volume)} and has "
-        f"{describe_backup(health, now)}"
-        for each, health in lost[:_VOLUMES_SHOWN]
+        f"{describe_restorable(view, each.volume, now)}"
+        for each, _ in lost[:_VOLUMES_SHOWN]
     ]
     if rest := lost[_VOLUMES_SHOWN:]:
         unprotected = sum(health.last is None for _, health in rest)

@@ -30,7 +30,7 @@ from orchestr8.cli.hosts.setup.host_setup import add_worker_to_master, start_adv
 from orchestr8.cli.hosts.setup.restore_source import RestoreSource
 from orchestr8.cli.hosts.setup.restored_cluster import wait_until_serving
 from orchestr8.cli.hosts.setup.token import create_token, member_line
-from orchestr8.cli.output import suggested_commands
+from orchestr8.cli.output import printing, suggested_commands
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.config import MasterSettings
@@ -137,8 +137,10 @@ def _replace_state(
             echo("backups resume about three minutes after this master starts, unless the former cluster still runs")
         if options.also_worker:
             addresses = list(filter(None, (address, hosts.get(replaced))))
-            if node := recovery.remove_replaced_node(state, (name, adoption.node_name()), replaced, addresses):
+            if node := recovery.remove_replaced_node(state, own := (name, adoption.node_name()), replaced, addresses):
                 echo(f"this host replaces node {node}")
+            if new_keys is not None and (others := recovery.remove_other_nodes(state, own)):
+                echo(f"removed the former nodes {', '.join(others)}: reinstall their systems before you add them again")
         setup_marker.begin(directory, setup_marker.RESTORE)
         (directory / RESTORED_FROM).unlink(missing_ok=True)
 
@@ -225,6 +227,8 @@ def _print_result(done: NewCluster, source: RestoreSource) -> None:
         f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {done.verified.objects} objects and {ca}. Later "
         "changes are lost. Each volume returns to its own last backup, which may be older."
     )
+    if source.at is not None and not source.replaces_keys:
+        printing.print_warnings(["access that was revoked after that time works again: revoke it again now"])
     if done.aside is not None:
         echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
 

@@ -27,7 +27,7 @@ from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.cluster_backups import key_replacement
 from orchestr8.master.cluster_backups.key_replacement import OwnerTasks
 from orchestr8.master.volume_rules.backup_target import read_target
-from orchestr8.master.volume_rules.former_targets import address_for_key
+from orchestr8.master.volume_rules.former_targets import address_for_key, is_key_directory
 from orchestr8.pki import ca, files
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
@@ -86,7 +86,7 @@ def _describe(tasks: OwnerTasks) -> list[str]:
         "An intruder could read these Secrets. Change each, also at the service that accepts it:": [
             f"{name}: {advice}" if advice else name for name, advice in tasks.secrets.items()
         ],
-        "These users need a new kubeconfig (run `orchestr8 kubeconfig` on a master):": [
+        "These users had access at that time. Give each a new kubeconfig, or revoke them if they have left since:": [
             each for each in tasks.users if each != ROOT_USER
         ],
         "These git sources need a new webhook URL, if they had one:": tasks.webhooks,
@@ -128,5 +128,8 @@ def await_first_copy(cluster: Cluster) -> None:
 def wrong_address_advice(error: Orchestr8Error, address: str, key: RecoveryKey) -> str:
     """Return advice for a key that does not open the target, or ""."""
     own = address_for_key(address, key)
-    is_likely = own != address and "another recovery key" in error.message
-    return f"If this key came from --replace-keys, pass --restore {quote(own)}" if is_likely else ""
+    if own == address or "another recovery key" not in error.message:
+        return ""
+    if is_key_directory(address):
+        return "This address came from --replace-keys, and needs the recovery key that was printed with it"
+    return f"If this key came from --replace-keys, pass --restore {quote(own)}"

@@ -65,11 +65,12 @@ class Recovery(NamedTuple):
 def wait_until_serving(cluster: Cluster) -> None:
     """Wait, and print the sites. Raises Failure if nothing has changed for some minutes."""
     recovery = wait_for_recovery(cluster)
+    with contextlib.suppress(Unavailable, DeadlineExceeded):  # that may be the obstacle
+        for line in describe_volumes(cluster):
+            echo(sanitized(line))
     if recovery.obstacles:
         print_not_restored(recovery.left_out)
         raise Failure(f"the cluster is restored, but {recovery.obstacles[0]}", _HINT, TIMED_OUT)
-    for line in describe_volumes(cluster):
-        echo(sanitized(line))
     print_outcome(recovery.sites, recovery.left_out)
     if recovery.copies:
         echo(_describe_copies(recovery.copies))

@@ -223,7 +223,8 @@ def _node_problem(
     if missing == {REPLICATION_FEATURE}:
         return describe_missing_drbd(node)
     if missing:
-        return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
+        needs = f"/dev/loop-control, mkfs.{layout.fs_type} and the kernel's support"
+        return f"node {name} cannot create {layout.fs_type} volumes, which need {needs}: see `orchestr8 doctor`"
     is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
     is_elastic = REPLICATION_FEATURE not in features and will_grow(view, volume)
     needed_bytes = volume_space.needed_bytes(layout, node, is_elastic=is_elastic)

@@ -57,3 +57,9 @@ def test_only_the_node_of_the_replaced_host_is_removed(own_name, master, address
     assert recovery.remove_replaced_node(state, [own_name], master, [address]) == removed
     assert {each.metadata.name for each in state.view().list(Node)} == {"m1", "w1", "w2"} - {removed}
     assert len(state.view().list(Pod)) == (not removed)
+
+
+def test_new_keys_remove_the_nodes_of_all_other_hosts():
+    state = filled(node("m1"), node("w1", "192.168.1.2"), pod("web", node="m1"), pod("db", node="w1"))
+    assert recovery.remove_other_nodes(state, ["m1"]) == ["w1"]
+    assert [each.metadata.name for kind in (Node, Pod) for each in state.view().list(kind)] == ["m1", "web"]
