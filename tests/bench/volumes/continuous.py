@@ -172,7 +172,7 @@ async def _measure(root: Path, server: MinioServer, counters, options: argparse.
         _print_row(f"one {title} application, metered at {volume.metered_seconds:.2f} s", volume.costs, seconds)
         total.update({key: count * value for key, value in volume.costs.items()})
     _print_row("10 busy, 30 hourly and 60 idle ones", total, seconds)
-    large = {"files": (options.files, 16), "tables": (0, options.table_mib, 10), "file": (0, 10 * options.table_mib)}
+    large = {"files": (options.files, 16), "tables": (0, options.table_mib, 10)}
     for title, sizes in large.items():
         volume, rng = _Volume(root, server, counters, title), random.Random(0)
         files = await volume.create(*sizes)
@@ -196,7 +196,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--hours", type=int, default=24)
     parser.add_argument("--files", type=int, default=100_000)
-    parser.add_argument("--table-mib", type=int, default=1_024, help="a tenth of the large volumes")
+    parser.add_argument("--table-mib", type=int, default=1_024, help="a tenth of the large volume")
     options = parser.parse_args()
     isolate()
     os.environ |= {"PATH": f"{RESTIC.parent}:{os.environ['PATH']}", "NO_PROXY": "*"}
