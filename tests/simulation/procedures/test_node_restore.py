@@ -328,3 +328,23 @@ async def test_full_restore_compares_the_claims_of_an_application(applications, 
         assert [cluster.storage.lines(each)[:-1] for each in (FILES, ROWS)] == [expected[FILES], expected[ROWS]]
         events = await said(cluster, "get events -A --field-selector reason=VolumeRestored")
         assert len(re.findall("is from the same instant" if mark == SAME_INSTANT else GAP, events)) == 1
+
+
+async def test_drill_ignores_the_backups_that_arrive_between_two_claims(applications, autojump_clock, monkeypatch):
+    def marks():
+        return {cluster.storage.volume(each).metadata.annotations.get(RESTORE_PENDING) for each in (FILES, ROWS)}
+
+    monkeypatch.setattr("orchestr8.master.storage.transfer.pending_instants.is_drill", lambda view: True)
+    async with applications() as cluster:
+        await make_database_newer(cluster)
+        await lose(cluster)
+        names = " ".join(cluster.storage.volume(each).metadata.name for each in (FILES, ROWS))
+        await cluster.run(f"annotate pv {names} {RESTORE_PENDING}=latest")
+        cluster.storage.slow_down(20)
+        await cluster.run("node fence w1")
+        await cluster.wait_for("the first restore has begun", lambda: marks() != {"latest"})
+        await trio.sleep(5)
+        for backups in (cluster.storage.backups[f"volumes/default/{each}"] for each in (FILES, ROWS)):
+            backups.append((replace(backups[-1][0], id="newer", at=cluster.world.clock.now()), b"newer\n"))
+        await cluster.wait_for("both are restored", lambda: marks() == {None})
+        assert "newer" not in cluster.storage.lines(FILES) + cluster.storage.lines(ROWS)

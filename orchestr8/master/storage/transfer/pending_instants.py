@@ -23,6 +23,7 @@ from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.drill_record import is_drill
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.recovery.history import read_pasts
 from orchestr8.master.storage.recovery.instants import (
@@ -67,6 +68,9 @@ async def compare_with_application(deps: FeatureDeps, namespace: str, claim: str
             at, _ = choose_same_instant(pasts, deps.clock.now())
         mark = at.isoformat() if at else LATEST
         await propose_steps(deps, lambda view: _mark_step(view, [*pending.values()], mark))
+    elif at is None and pasts and is_drill(view):  # production keeps adding backups between the restores
+        newest = max(each.newest.at for each in pasts).isoformat()
+        await propose_steps(deps, lambda view: _mark_step(view, [*pending.values()], newest))
     if at is not None:
         spans = [span_at(each, point_at(each, at, deps.clock.now()), at) for each in pasts]
     return describe_agreement(spans)
@@ -90,7 +94,7 @@ def _with_idle_times(pasts: Sequence[ClaimPast], volumes: Mapping[str, Persisten
 
 def _mark_step(view: View, volumes: Sequence[PersistentVolume], mark: str) -> TransactionStep:
     current = (lock_steps.current_volume(view, each) for each in volumes)
-    requested = (each for each in current if _mark_of(each) == SAME_INSTANT)
+    requested = (each for each in current if _mark_of(each) in (SAME_INSTANT, LATEST))
     return lock_steps.put_step(
         [with_metadata(each, annotations=each.metadata.annotations | {RESTORE_PENDING: mark}) for each in requested]
     )
