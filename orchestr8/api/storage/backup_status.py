@@ -73,11 +73,15 @@ class ArchiveStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", o
 
 
 class BackupCost(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """What one continuous backup took, in seconds. ``check`` is the CPU time of a search for changes."""
+    """What one continuous backup took, in seconds. ``check`` is the CPU time of a search for changes.
+
+    ``earlier_pause`` is the pause of the backup before it.
+    """
 
     processor: float = 0.0
     check: float = 0.0
     pause: float = 0.0
+    earlier_pause: float = 0.0
     elapsed: float = 0.0
 
 

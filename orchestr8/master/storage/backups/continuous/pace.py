@@ -17,7 +17,7 @@ from orchestr8.master.storage.backups.continuous.groups import Group, WatchedVol
 # The limit is 5 % of a core. The rest pays for the tolerance, and for checking and pruning the repositories.
 _BUDGET_SECONDS = 0.035 * PERIOD_SECONDS
 _TOLERANCE = 1.2  # a period is not rewritten for every small change of the costs
-_HARMLESS_PAUSE_SECONDS = 2.0  # users notice a longer one, so its period grows with the square of its length
+_PAUSE_BUDGET_SECONDS = 0.01 * PERIOD_SECONDS
 _PERIOD_SECONDS_MAX = 12 * 3_600
 
 
@@ -33,8 +33,9 @@ def choose_periods(groups: Sequence[Group], now: dt.datetime) -> list[int]:
             # A backup reads the versions of the group's unchanged volumes twice.
             seconds += cost.processor if _is_active(each, now) else 2 * cost.check * bool(active)
             demands[each.node][index] += round(1_000 * seconds)
-        pause = max((each.watch.cost.pause for each in active), default=0.0)
-        stretches.append(max(1.0, (pause / _HARMLESS_PAUSE_SECONDS) ** 2))
+        # One long pause may be due to a busy moment, which must not leave the data unsaved for longer.
+        pause = max((min(each.watch.cost.pause, each.watch.cost.earlier_pause) for each in active), default=0.0)
+        stretches.append(max(1.0, pause / _PAUSE_BUDGET_SECONDS))
     for wanted in demands.values():
         share = _fair_share(wanted.values(), 1_000 * _BUDGET_SECONDS)
         for index, demand in wanted.items():

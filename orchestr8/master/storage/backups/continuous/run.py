@@ -168,6 +168,6 @@ def _with_result(
         at=outcome.at,
         version=result.version,
         unsaved_since=outcome.at if is_in_doubt else None,
-        cost=BackupCost(processor=processor, check=check, pause=pause, elapsed=elapsed),
+        cost=BackupCost(processor=processor, check=check, pause=pause, earlier_pause=watch.cost.pause, elapsed=elapsed),
     )
     return replace(status, watch=watch)
