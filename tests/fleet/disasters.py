@@ -63,6 +63,14 @@ def run_a_drill(fleet: Fleet) -> None:
 def survive_an_intruder(fleet: Fleet) -> None:
     """locked-backups.md: one command restores everything from a wrecked bucket, with new keys."""
     cluster, spare = fleet.cluster, EmptyHost(fleet.cluster.lab, SPARE_HOST)
+    until(
+        "the cluster owns its target, which takes minutes after a restore",
+        lambda: json.loads(fleet.shell("orchestr8 backup target show -o json", quiet=True))["isCurrent"],
+        holds=bool,
+        seconds=600,
+        step=3,
+    )
+    fleet["bakery"].run("database list-backups db", quiet=True)  # uploads the WAL of those minutes
     _wait_for_a_random_moment(fleet)
     hosts = [each.name for each in {*cluster.masters, *cluster.workers}]
     lost_at = _cut_power(fleet, *hosts)
