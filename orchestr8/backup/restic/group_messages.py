@@ -4,7 +4,7 @@ A *version* is a text that changes whenever a volume's data does. The master lea
 same steps. A node sends a GroupReport after each step, and waits for a GroupOrder before the next:
 
 1. It opens the volumes.
-2. It pauses their writers if it is told to, and reads the versions.
+2. It pauses their writers if the order has a pause, and reads the versions.
 3. It captures each changed volume: it takes a snapshot, or else has restic read the directory.
 4. It reads the versions again, and resumes the writers. The master may now have it repeat from step 2.
 5. It uploads the snapshots.

@@ -56,7 +56,7 @@ def revert_target(address: str, credentials: dict[str, str], at: dt.datetime, lo
 
 
 def describe_damage(address: str, credentials: dict[str, str], *, is_thorough: bool) -> str:
-    """Return advice if somebody has overwritten or deleted backups whose versions remain, and otherwise ""."""
+    """Return advice if backups were overwritten or deleted but their versions remain, and otherwise ""."""
     with contextlib.suppress(TargetFailed):  # the keys may not be allowed to list versions
         bucket = Bucket(address, credentials)
         if bucket.keeps_versions() and (damaged_at := revert.find_damage(bucket, is_thorough=is_thorough)):
