@@ -27,8 +27,9 @@ from orchestr8.compose.builds import built_services, running_builds, use_images
 from orchestr8.compose.cluster_inputs import ClusterInputs, recreation_times
 from orchestr8.compose.container import is_pulled_at_up, probes
 from orchestr8.compose.convert import ConvertedProject, convert
-from orchestr8.compose.coolify.dialect import Template, TemplateSite
+from orchestr8.compose.coolify.dialect import Template
 from orchestr8.compose.coolify.references import site_hosts, with_hosts
+from orchestr8.compose.coolify.sites import TemplateSite
 from orchestr8.compose.from_docker import traefik
 from orchestr8.compose.from_docker.images import read_imports, with_images
 from orchestr8.compose.from_docker.traefik_setup import read_setup

@@ -58,8 +58,9 @@ def restart_policy(project: Project, name: str) -> str:
     condition = _restart(service)[0]
     if kind == "Job":
         return "OnFailure" if condition in ("on-failure", "always") else "Never"
-    is_swarm_default = not condition and is_for_swarm(service)  # Swarm restarts a service whenever it exits
-    return "Always" if kind == "DaemonSet" or condition == "always" or is_swarm_default else "OnFailure"
+    # Swarm and Coolify restart a service whenever it exits, unless it has a policy of its own.
+    condition = condition or ("always" if is_for_swarm(service) or project.template is not None else "")
+    return "Always" if kind == "DaemonSet" or condition == "always" else "OnFailure"
 
 
 def replicas_of(service: Service) -> int:

@@ -12,31 +12,18 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from orchestr8.applications.names import digest, object_name
-from orchestr8.applications.objects import host_problem, normalize_host
 from orchestr8.compose import values
 from orchestr8.compose.coolify.generated import GENERATED, SIGNING_KEY
+from orchestr8.compose.coolify.sites import SITE, Services, TemplateSite, find_sites
 from orchestr8.compose.objects import Object
 from orchestr8.compose.shapes import long_form
 from orchestr8.compose.variables import interpolate
 
 MARKER = re.compile(r"@@(SERVICE_\w+)@@")
 REFERENCE = re.compile(r"\$\{?(\w+)", re.ASCII)
-SITE = re.compile(r"SERVICE_(URL|FQDN)_(\w+?)(?:_([0-9]{1,5}))?", re.ASCII)
 _HEADER = re.compile(r"(?m)^# slogan:")
-_HEADER_PORT = re.compile(r"(?m)^# port: *([0-9]{1,5})")
 _TELLTALE = re.compile(r"(?<!\$)\$\{?(SERVICE_PASSWORD_\w++)(?!:?[-+?])|^(SERVICE_(?:URL|FQDN)_\w+_[0-9]+)$")
 _DEFAULT = re.compile(r"(?<!\$)\$\{(\w+):?([-?])((?:[^{}]|\{[^{}]*\})++)\}")
-_CHECKED_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([0-9]{1,5})")
-
-
-@dataclass(frozen=True, slots=True)
-class TemplateSite:
-    """The target of ``SERVICE_URL_NAME``. ``host`` is the user's choice, and is empty if they do not want the site."""
-
-    name: str
-    service: str
-    port: int
-    host: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +46,9 @@ def translate(
     if not is_declared and (choices or all(name in given for name in telltales)):
         return None, variables
     services = [each for document in documents for each in _services(document)]
-    template = Template(sites=_find_sites(services, text, given))
+    found, aliases = find_sites(services, text, given)
+    template = Template(sites=found)
+    variables |= {name: f"@@{meaning}@@" for name, meaning in aliases.items()}
     for document in documents:
         template.directories.extend(_translate_mounts(document, is_file))
     sites = {each.name for each in template.sites}
@@ -98,35 +87,10 @@ def _strings(value: Any) -> Iterator[str]:
             yield from _strings(each)
 
 
-def _services(document: Object) -> list[tuple[str, Object]]:
+def _services(document: Object) -> Services:
     """Skip anything malformed, which the ordinary loader reports later."""
     services = document.get("services")
     return [each for each in services.items() if isinstance(each[1], dict)] if isinstance(services, dict) else []
-
-
-def _find_sites(services: list[tuple[str, Object]], text: str, given: Mapping[str, str]) -> list[TemplateSite]:
-    main_port = int(header[1]) if (header := _HEADER_PORT.search(text)) else 0
-    found = []
-    unclaimed = 0 if any(each.endswith(f"_{main_port}") for each in re.findall(r"SERVICE_\w+", text)) else main_port
-    hosts = {match[2]: _read_host(name, value) for name, value in given.items() if (match := SITE.fullmatch(name))}
-    for name, service in services:
-        environment = long_form(service.get("environment"), values.pairs, f"services.{name}.environment")
-        checked = _CHECKED_PORT.findall(str(service.get("healthcheck")))
-        for match in filter(None, map(SITE.fullmatch, environment if isinstance(environment, dict) else ())):
-            port = long_form(match[3] or unclaimed or next(iter(checked), 80), values.target_port, match[0])
-            unclaimed = 0 if port == main_port else unclaimed
-            found.append((TemplateSite(match[2], name, port, hosts.get(match[2])), str(environment[match[0]])))
-    sites: dict[str, TemplateSite] = {}
-    for site, path in sorted(found, key=lambda each: each[0].port != main_port):
-        if sites.setdefault(site.name, site) != site and path.startswith("/"):
-            raise ValueError(f"SERVICE_URL_{site.name}: services cannot share a site by path: rename the variable")
-    return list(sites.values())
-
-
-def _read_host(variable: str, value: str) -> str:
-    if (host := normalize_host(re.sub("^https?://|/$", "", value))) and (problem := host_problem(host)):
-        raise ValueError(f"the host name in {variable} {problem}")
-    return host
 
 
 def _translate_mounts(document: Object, is_file: Callable[[str], bool]) -> Iterator[str]:

@@ -8,8 +8,9 @@ import re
 import shlex
 
 from orchestr8.applications.names import object_name
-from orchestr8.compose.coolify.dialect import MARKER, REFERENCE, SITE, TemplateSite
+from orchestr8.compose.coolify.dialect import MARKER, REFERENCE
 from orchestr8.compose.coolify.generated import VALUE_KEY, secret_name
+from orchestr8.compose.coolify.sites import SITE, TemplateSite
 from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.objects import Notes, Object, filled
 from orchestr8.compose.project import Project, Service

@@ -10,8 +10,9 @@ import pytest
 
 from orchestr8.compose.convert import convert
 from orchestr8.compose.coolify.generated import new_secrets
-from orchestr8.compose.coolify.references import site_hosts
+from orchestr8.compose.coolify.references import site_hosts, with_hosts
 from orchestr8.compose.pasted import NO_BIND_SOURCES, load_pasted
+from orchestr8.compose.workloads import restart_policy
 from orchestr8.manifests.manifest_text import ManifestError
 
 HEADER = "# slogan: Notes.\n# port: 3000\n"
@@ -67,9 +68,67 @@ def test_sites_get_ports_and_host_names():
         assert hosts == [(3000, "a.test"), (8025, "mail.a.test"), (80, api)]
 
 
+def sites_and_environment(services, variables=""):
+    project = load_pasted("notes", f"# slogan: Notes.\nservices: {services}", variables)
+    hosts = site_hosts(project, "a.test")
+    environment = {
+        k: v for each in with_hosts(project, hosts).services.values() for k, v in each["environment"].items()
+    }
+    return [(site.service, site.port, host) for site, host in hosts.items()], environment
+
+
+def test_some_images_have_sites_that_their_templates_do_not_declare():
+    logto = "{id: {image: a/logto, environment: [SERVICE_URL_LOGTO, A=$LOGTO_ENDPOINT, B=$LOGTO_ADMIN_ENDPOINT]}}"
+    sites, environment = sites_and_environment(logto)
+    assert sites == [("id", 3001, "a.test"), ("id", 3002, "logto-admin.a.test")]
+    assert (environment["A"], environment["B"]) == ("https://a.test", "https://logto-admin.a.test")
+
+
+@pytest.mark.parametrize(
+    ("given", "url", "site"),
+    [
+        ("", "https://minio.a.test", [("s3", 9000, "minio.a.test")]),
+        ("MINIO_SERVER_URL=https://files.test/", "https://files.test", [("s3", 9000, "files.test")]),
+        ("MINIO_SERVER_URL=http://s3:9000", "http://s3:9000", []),
+        ("MINIO_SERVER_URL=", "", []),
+    ],
+)
+def test_a_store_beside_the_application_does_not_take_the_main_site(given, url, site):
+    store = "s3: {image: minio/minio, environment: [A=$MINIO_SERVER_URL, B=$MINIO_BROWSER_REDIRECT_URL]}"
+    sites, environment = sites_and_environment(f"{{{store}, web: {{image: a, environment: [SERVICE_URL_A]}}}}", given)
+    assert sites == [("web", 80, "a.test"), *site, ("s3", 9001, "minio-console.a.test")]
+    assert environment["A"] == url
+
+
+def test_a_site_that_is_only_referred_to_belongs_to_the_service_of_that_name():
+    uses = "[SERVICE_URL_A, A=$SERVICE_URL_FILE_STORE/b, B=$SERVICE_FQDN_WEB, "
+    uses += "'C=${SERVICE_URL_X:-none}', D=$SERVICE_URL_Y]"
+    store = "file-store: {image: a, healthcheck: {test: 'curl localhost:9000'}}"
+    sites, environment = sites_and_environment(
+        f"{{web: {{image: a, environment: {uses}}}, {store}}}", "SERVICE_URL_Y=https://y.test"
+    )
+    assert sites == [("web", 80, "a.test"), ("file-store", 9000, "file-store.a.test")]
+    assert [environment[each] for each in "ABCD"] == ["https://file-store.a.test/b", "a.test", "none", "https://y.test"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "head", "policy"),
+    [
+        ("", HEADER, "Always"),
+        ("exclude_from_hc: true", HEADER, "Always"),
+        ("restart: on-failure", HEADER, "OnFailure"),
+        ("restart: 'no'", HEADER, "Never"),
+        ("", "", "OnFailure"),
+    ],
+)
+def test_a_service_of_a_template_restarts_by_default(fields, head, policy):
+    assert restart_policy(load(fields, head), "web") == policy
+
+
 @pytest.mark.parametrize(
     ("fields", "variables", "reason"),
     [
+        ("environment: [A=$SERVICE_URL_HUB]", "", "variable SERVICE_URL_HUB must be set"),
         ("labels: [a=$SERVICE_PASSWORD_DB]", "", "labels: not supported: SERVICE_PASSWORD_DB"),
         ("environment: [A]", "A=$SERVICE_PASSWORD_DB", "only in the template itself"),
         ("environment: ['A=${KEY:?}']", "", "KEY must be set"),
