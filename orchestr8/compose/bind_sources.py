@@ -88,6 +88,11 @@ class BindSources:
     recorded: RecordedBinds = RecordedBinds()
     nodes: BindNodes = BindNodes()
 
+    @property
+    def node_option(self) -> str:
+        """Return how the user chooses the node of a bind mount. `deploy` has no option for that."""
+        return "deploy.placement.constraints" if self.is_deploy else "--bind-node"
+
 
 def bind_mounts(project: Project) -> Iterator[tuple[str, Object]]:
     """Yield each bind mount with its service. A volume with the option ``bind`` counts as one."""

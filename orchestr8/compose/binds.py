@@ -184,7 +184,8 @@ class _Planner:
                 "with the data with `orchestr8 compose up --bind-node NODE`, or use an NFS volume",
             )
         elif not (running or is_constrained):
-            self._warn(source, f"{path} will be on the node that first runs the service: choose one with --bind-node")
+            advice = f"choose one with {sources.node_option}"
+            self._warn(source, f"{path} will be on the node that first runs the service: {advice}")
         return next(iter(running), "")
 
     def _report_place(self, source: _Source, claim: BindClaim) -> None:

@@ -113,7 +113,7 @@ def _convert_pods(
     services: dict[str, list[Object]] = {}
     templates: dict[str, Object] = {}
     for owner, pod in pods.items():
-        services[owner] = _pod_objects(project, pod, storages, groups[owner], sources.node, templates, key, notes)
+        services[owner] = _pod_objects(project, pod, storages, groups[owner], sources, templates, key, notes)
         templates |= dict.fromkeys(pod.members, services[owner][-1]["spec"]["template"])
     _check_distinct({key: [claim] for key, claim in _claims(storages).items()}, notes)
     _check_distinct({f"services.{name}": objects for name, objects in services.items()}, notes)
@@ -172,7 +172,7 @@ def _pod_objects(
     pod: PodGroup,
     storages: Mapping[str, Storage],
     group: set[str],
-    node: str,
+    sources: BindSources,
     earlier: Mapping[str, Object],
     key: DigestKey | None,
     notes: Notes,
@@ -185,9 +185,10 @@ def _pod_objects(
     needs_affinity = len(group) > len(pod.members) and len(claims) > 1
     together = {_VOLUME_GROUP: label_value(f"{project.name}.{min(group)}")} if needs_affinity else {}
     is_bound = any(storages[each].host_paths and not chooses_nodes(project.services[each]) for each in group)
+    node = sources.node
     for name in pod.members:
         if storages[name].host_paths and not node and not chooses_nodes(project.services[name]):
-            where = "is mounted from whichever node runs the pod: choose one with --bind-node"
+            where = f"is mounted from whichever node runs the pod: choose one with {sources.node_option}"
             notes.warn(f"services.{name}.volumes", f"{', '.join(storages[name].host_paths)} {where}")
     owner_labels = labels(project.name, pod.owner)
     spec = {

@@ -122,6 +122,10 @@ class ProjectFiles:
         except ValueError as error:
             raise ManifestError(shown(path), str(error)) from error
 
+    def stand_ins(self, env_files: Sequence[Model]) -> Mapping[str, Mapping[str, str]]:
+        """Return the variables of those of the services' env files that are not to be read, by path."""
+        return {}
+
     def search_directories(self, start: Path) -> tuple[Path, ...]:
         return (start, *start.parents)
 

@@ -75,7 +75,8 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
     everything = {name: _with_implied(_with_service_names(each, containers)) for name, each in written.items()}
     try:
         order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
-        services = {name: _with_files_read(everything[name], files) for name in order}
+        stand_ins = files.stand_ins([each for name in order for each in everything[name].get("env_file", ())])
+        services = {name: _with_files_read(everything[name], files, stand_ins) for name in order}
         used: dict[str, Any] = {section: _used(section, model, services) for section in _SECTIONS}
         hosts = [each.host for each in template.sites[:1] if each.host] if template else []
         used["hides_release_command"] = "release_command" in model.get(SETTINGS_KEY, {}).pop(INTERPOLATED, ())
@@ -158,14 +159,16 @@ def _dependencies(name: str, services: Mapping[str, Service], active: Sequence[s
     return [other for other in services[name]["depends_on"] if other in active]
 
 
-def _with_files_read(service: Service, files: ProjectFiles) -> Service:
+def _with_files_read(service: Service, files: ProjectFiles, stand_ins: Mapping[str, Mapping[str, str]]) -> Service:
     variables = service[VARIABLES]
     written = service.get("environment", {})
     values = {name: variables.get(name) if value is None else value for name, value in written.items()}
     environment = {name: value for name, value in values.items() if value is not None}
     from_files: dict[str, str] = {}
     for each in service.get("env_file", ()):
-        if each.get("required", True) or files.exists(Path(each["path"])):
+        if each["path"] in stand_ins:
+            from_files |= stand_ins[each["path"]]
+        elif each.get("required", True) or files.exists(Path(each["path"])):
             known = {**from_files, **environment, **variables}
             from_files |= files.env_file(Path(each["path"]), known, raw=each.get("format") == "raw")
     labels: dict[str, str] = {}

@@ -253,17 +253,14 @@ class Storage:
 
     def _mount_copy(self, mount: Object) -> None:
         self.has_binds = True
+        advice = "use a named volume for data" + ("" if self._sources.is_deploy else f", or {_NO_NODE}")
         try:
             files = self._sources.read(mount["source"])
         except ValueError as error:
-            self._notes.refuse(
-                "volumes", f"{error}, so it cannot be copied: use a named volume for data, or {_NO_NODE}"
-            )
+            self._notes.refuse("volumes", f"{error}, so it cannot be copied: {advice}")
             return
         if not mount.get("read_only"):
-            self._notes.warn(
-                "volumes", f"{mount['target']} is a read-only copy: add `:ro`, or, to write to it, {_NO_NODE}"
-            )
+            self._notes.warn("volumes", f"{mount['target']} is a read-only copy: add `:ro`, or {advice}")
         # The copy is owned by root, whereas the original may be owned by the container's user.
         readable = {path: LocalFile(each.content, each.mode | _READABLE) for path, each in files.items()}
         self._mount_files("Secret", mount["target"], readable)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orchestr8.compose.bind_sources import PathKind, kind_of_directory
-from orchestr8.compose.files import FileScope, Options, ProjectFiles
+from orchestr8.compose.files import FileScope, Model, Options, ProjectFiles
 from orchestr8.compose.project import COPY_BYTES, COPY_FILES, LocalFile
 from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
 from orchestr8.master.sources.render.tree import LFS_POINTER, LINK, LINK_BYTES, LINKS_MAX, SUBMODULE, Tree
@@ -22,7 +23,8 @@ class CommitFiles(ProjectFiles):
     """The project in a ``directory`` of the commit, whose files appear below ROOT. Raises ManifestError."""
 
     def __init__(self, tree: Tree, directory: str, options: Options) -> None:
-        self._tree = tree
+        self._tree, self._given = tree, options.environ
+        self.warnings: list[str] = []
         super().__init__(options, FileScope(ROOT / directory, options.environ, _HOME))
 
     def resolve(self, path: Path) -> str:
@@ -47,6 +49,24 @@ class CommitFiles(ProjectFiles):
 
     def exists(self, path: Path) -> bool:
         return self.resolve(path) in self._tree.entries
+
+    def stand_ins(self, env_files: Sequence[Model]) -> Mapping[str, Mapping[str, str]]:
+        """The given variables replace one missing file. For several, each service would get the others' secrets."""
+        missing = [each for each in env_files if not self.exists(Path(each["path"]))]
+        paths = {each["path"] for each in missing}
+        required = {each["path"] for each in missing if each.get("required", True)}
+        if len(required) > 1:
+            problem = "the commit lacks these env files, and --env-file can replace only one"
+            raise ManifestError(", ".join(sorted(required)), f"{problem}: list the others' variables in `environment`")
+        if required and not self._given:
+            raise ManifestError(min(required), "the commit lacks this env file: pass its variables with --env-file")
+        likely = required or {each for each in paths if Path(each).name == ".env"} or paths
+        replaced = likely if len(likely) == 1 and self._given else set()
+        for path in sorted(paths - replaced):
+            self.warnings.append(
+                with_relative_paths(f"the commit lacks the optional env file {path}, so it is not read")
+            )
+        return dict.fromkeys(replaced, self._given)
 
     def search_directories(self, start: Path) -> tuple[Path, ...]:
         return (start,)
@@ -80,7 +100,7 @@ class CommitFiles(ProjectFiles):
     def _read(self, base: Path, names: list[str], max_bytes: int) -> dict[str, LocalFile]:
         paths, entries = {name: self.resolve(base / name) for name in names}, self._tree.entries
         for name in (name for name, path in paths.items() if path not in entries):
-            advice = "commit it, or use a named volume for data and `environment` with --env-file for variables"
+            advice = "commit it, or use a named volume for data, or a secret with `environment` and --env-file"
             raise ManifestError(str(base / name), f"the commit has no such file: {advice}")
         if sum(entries[each].size for each in paths.values()) > max_bytes:
             raise ManifestError(str(base), f"the size exceeds the limit of {max_bytes >> 10} KiB")

@@ -54,7 +54,7 @@ def _load(tree: Tree, inputs: ProjectInputs) -> CommitProject:
     if len(sections) > _BUILDS_MAX:
         raise BadRequest(f"at most {_BUILDS_MAX} services can have `build`: let the others name their `image`")
     check_pushed(project, sources, ROOT, has_host=inputs.has_host or bool(settings.hosts))
-    warnings = [warning for each in sections.values() for warning in each.warnings]
+    warnings = [*files.warnings, *(warning for each in sections.values() for warning in each.warnings)]
     main, _, overrides = project.where.partition(", ")
     if overrides and not named:
         warnings.append(f"{overrides} is merged into {main}. To deploy only that file, add -f {Path(main).name}")

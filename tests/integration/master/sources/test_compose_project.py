@@ -11,6 +11,7 @@ from orchestr8.api.application import ComposeOptions
 from orchestr8.applications.git_release import GitBuild
 from orchestr8.compose.bundle import unpack
 from orchestr8.compose.convert import convert
+from orchestr8.compose.project import FROM_ENV_FILES
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render.compose_project import load_project
@@ -88,6 +89,36 @@ def test_no_key_reads_outside_the_commit(repository, monkeypatch, way):
     assert "out of the repository" in load(repository, options=ComposeOptions(files=(path,))).error
     assert "out of the repository" in load(repository, variables={"COMPOSE_FILE": path}).error
     assert "out of the repository" in load(repository, "volumes: ['.:/a']").error
+
+
+@pytest.mark.parametrize(
+    ("env_file", "given", "expected", "unread"),
+    [
+        (".env", {"TOKEN": "a$b"}, {"TOKEN": "a$b"}, []),
+        ("[{path: .env, required: false}]", {"TOKEN": "a"}, {"TOKEN": "a"}, []),
+        ("[defaults.env, prod.env, {path: .env, required: false}]", {"A": "2"}, {"A": "2", "B": "1"}, [".env"]),
+        ("[{path: .env, required: false}, {path: x.env, required: false}]", {"A": "2"}, {"A": "2"}, ["x.env"]),
+        ("[{path: .env, required: false}]", {}, {}, [".env"]),
+        ("defaults.env", {"TOKEN": "a"}, {"A": "1", "B": "1"}, []),
+    ],
+)
+def test_given_variables_replace_an_env_file_that_the_commit_lacks(repository, env_file, given, expected, unread):
+    repository.commit({"defaults.env": b"A=1\nB=1"})
+    loaded = load(repository, f"env_file: {env_file}", variables=given)
+    assert unpack(loaded.bundle)[0].services["web"][FROM_ENV_FILES] == expected
+    assert re.findall(r"optional env file (\S+),", " ".join(loaded.warnings)) == unread
+
+
+def test_a_required_env_file_needs_one_replacement(repository):
+    assert load(repository, "env_file: .env").error.endswith("pass its variables with --env-file")
+    assert "a.env, b.env: the commit lacks" in load(repository, "env_file: [a.env, b.env]", variables={"A": "1"}).error
+
+
+def test_advice_names_no_option_that_deploy_lacks(repository):
+    repository.commit({"site/index.html": b"hello"})
+    project, sources = unpack(load(repository, "volumes: ['./site:/srv']").bundle)
+    warnings = " ".join(convert(project, dataclasses.replace(sources, is_deploy=True)).warnings)
+    assert "/srv is a read-only copy" in warnings and "--bind-node" not in warnings
 
 
 def test_access_to_a_node_is_refused(repository):
