@@ -51,6 +51,7 @@ class FakeImages:
         self.published: dict[str, PublishedImage] = {}  # any other reference is a new image on each host
         self.logins: dict[str, PullCredentials] = {}
         self.tags: dict[str, str] = {}  # digests at the registry
+        self.indexes: dict[str, list[str]] = {}  # the digests that each of those lists, if any
         self.stalled: set[str] = set()
         self.pulled: list[tuple[str, PullCredentials | None]] = []
         self.used: set[str] = set()
@@ -94,6 +95,10 @@ class FakeImages:
         if reference not in self.tags:
             raise ImagePullFailed("the registry answers 404")
         return self.tags[reference]
+
+    async def listed_digests(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> list[str]:
+        await self._verb("listed_digests")
+        return self.indexes.get(reference.partition("@")[2], [])
 
     async def health_check(self, image: Image) -> ImageHealthCheck | None:
         return next((each.health_check for each in self.published.values() if each.image.id == image.id), None)

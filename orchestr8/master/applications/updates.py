@@ -16,6 +16,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.pods.pod import Container, Pod
+from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.followed_images import major_tag_pattern, own_labels, pinned_images, with_newest, with_seen
 from orchestr8.applications.objects import DeployOptions
@@ -51,10 +52,11 @@ _AFTER_ERRORS = Backoff(60.0, 3_600.0)
 class _UsedTag(NamedTuple):
     """``digests`` are those of the workload's pods and revisions. ``major`` is the pattern for a database's tag.
 
-    ``labels`` has the workload's own ones, which take precedence over those of its image.
+    ``pods`` has a running one for each architecture. ``labels`` has the workload's own ones, which take precedence over
+    those of its image.
     """
 
-    pod: Pod | None
+    pods: Mapping[str, Pod]
     digests: set[str]
     major: str
     labels: Mapping[str, str]
@@ -72,20 +74,25 @@ def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
         revisions = [each for each in seen.view.owned_by(workload.metadata) if isinstance(each, ReplicaSet)]
         names = [each.image for revision in revisions for each in revision.spec.template.spec.containers]
         names += (each.image_id for pod in pods for each in pod.status.container_statuses)
-        pod = next((each for each in pods if each.status.phase == "Running"), None)
+        running = {_architecture(seen.view, each): each for each in reversed(pods) if each.status.phase == "Running"}
         given = origin.source.image if (origin := recorded_origin(document)) and origin.source else ""
         pinned = {*pinned_images([document]).values(), seen.image if seen.deployment and "@" not in given else ""}
         for each in workload.spec.template.spec.containers:
             tag, _, digest = (each.image or "").partition("@")
             if is_from_registry(seen.view, each) and (not digest or each.image in pinned):
                 digests = {digest, *(name.rpartition("@")[2] for name in names if name)}
-                yield tag, _UsedTag(pod, digests, major_tag_pattern(document, tag), own_labels(document))
+                yield tag, _UsedTag(running, digests, major_tag_pattern(document, tag), own_labels(document))
+
+
+def _architecture(view: View, pod: Pod) -> str:
+    node = view.get(Node, "", pod.spec.node_name or "")
+    return node.metadata.labels.get(ARCHITECTURE_LABEL, "") if node else ""
 
 
 def _followed_tags(seen: ObservedApplication) -> dict[str, list[_UsedTag]]:
     """Return the users of each tag that an update would change, or else those that only monitor it."""
     tags: dict[tuple[str, str], list[_UsedTag]] = {}
-    for name, used in sorted(_used_tags(seen), key=lambda each: each[1].pod is None):
+    for name, used in sorted(_used_tags(seen), key=lambda each: not each[1].pods):
         tags.setdefault((update_mode(used.labels), name), []).append(used)
     return {name: users for mode in ("monitor", "release") for (own, name), users in tags.items() if own == mode}
 
@@ -121,7 +128,7 @@ class ImageFollower:
         checked = [await self._check(known.get(name, FollowedImage(name)), users[name], user) for name in sorted(tags)]
         images = [each for each in checked if each is not None]
         # A project's images may only work together, but a database must not share their fate.
-        due = [each for each in images if tags[each.name].pod and self._is_due(each)]
+        due = [each for each in images if tags[each.name].pods and self._is_due(each)]
         due = [each for each in due if tags[each.name].major][:1] or (due if seen.project else due[:1])
         images = [with_seen(each, each.waiting) if each in due else each for each in images]
         updater = app.status.updater if user else ""  # a revocation expires, so its effect is stored
@@ -143,11 +150,15 @@ class ImageFollower:
             return replace(image, error="the user who last deployed or edited it has lost access: deploy it again")
         if not re.search(tag.major, parse(image.name).tag or ""):
             return replace(image, error="the tag of a database server must name its major version")
-        if tag.pod is None:
+        pods = {architecture: pod for each in reversed(users) for architecture, pod in each.pods.items()}.values()
+        if not pods:
             return image
         expiry, failures, answer = self._answers.get(image.name, (0.0, 0, None))
         if answer is None or trio.current_time() >= expiry or self._is_due(image):  # it may have been withdrawn
-            answer = await self._look_up(image.name, tag.pod)
+            # Each node compares only the image of its own architecture.
+            answers = [await self._look_up(image.name, each) for each in pods]
+            used = {digest for each in users for digest in each.digests}
+            answer = next((each for each in answers if used.isdisjoint(each.digests)), answers[0])
             failures = 0 if answer.digests else failures + 1
             is_private = parse(image.name).registry[-1].isdigit()  # it has an IP address or a port
             seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
@@ -158,8 +169,8 @@ class ImageFollower:
             return None
         if not answer.digests:
             return replace(image, error=answer.error or "the registry has no digest")
-        node = self._deps.store.view().get(Node, "", tag.pod.spec.node_name or "")
-        if outdated := describe_missing_upgrade(Feature.IMAGE_LABELS, node_versions([node])):
+        nodes = [self._deps.store.view().get(Node, "", each.spec.node_name or "") for each in pods]
+        if outdated := describe_missing_upgrade(Feature.IMAGE_LABELS, node_versions(nodes)):
             return replace(image, error=outdated)
         newest = with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
         return replace(newest, is_monitored="monitor" in modes)

@@ -5,7 +5,7 @@ References are fully qualified (registry, repository, tag or digest); short name
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Callable, Mapping
+from collections.abc import AsyncIterable, Callable, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
@@ -106,6 +106,12 @@ class ImageStore(Protocol):
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         """Return the tag's current digest in the registry, without pulling. Raises ImagePullFailed."""
+        ...
+
+    async def listed_digests(
+        self, reference: str, trust: RegistryTrust, login: PullCredentials | None
+    ) -> Sequence[str]:
+        """Return the digest of each architecture's image in NAME@DIGEST, if it is an index. Raises ImagePullFailed."""
         ...
 
     async def health_check(self, image: Image) -> ImageHealthCheck | None:

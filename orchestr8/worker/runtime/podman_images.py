@@ -14,7 +14,7 @@ import os
 import re
 import shutil
 import tarfile
-from collections.abc import AsyncIterable, Mapping
+from collections.abc import AsyncIterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -49,7 +49,7 @@ from orchestr8.worker.runtime.podman_layers import (
 )
 from orchestr8.worker.runtime.podman_service import reload_registries
 from orchestr8.worker.runtime.registry_files import RegistryFiles
-from orchestr8.worker.runtime.registry_tags import tag_digest
+from orchestr8.worker.runtime.registry_tags import listed_digests, tag_digest
 
 _LISTING_SECONDS = 60.0  # the maximum age of the cached image list
 _DONE = ("Download complete", "Already exists", "Pull complete")
@@ -119,6 +119,7 @@ _HALF_WRITTEN = re.compile(r'for image with ID "([0-9a-f]{64})" \(consider remov
 _SYNC_SECONDS = 10.0
 _UNPACK_POLL_SECONDS = 1.0
 _LIST_TRIES = 5
+_INDEXES_KEPT = 200
 _WRITE_SECONDS = 1.0  # far longer than a pull takes between writing an image's record and its manifest
 
 
@@ -141,6 +142,7 @@ class PodmanImages:
         self._listed: tuple[Image, ...] = ()
         self._listed_version: object = None
         self._must_reload = False
+        self._indexes: dict[str, Sequence[str]] = {}
 
     async def find(self, reference: str) -> Image | None:
         if reference == INFRA_IMAGE:  # build pods run it, and a prune may have removed it
@@ -185,6 +187,17 @@ class PodmanImages:
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         return await trio.to_thread.run_sync(tag_digest, parse(reference), trust, login, abandon_on_cancel=True)
+
+    async def listed_digests(
+        self, reference: str, trust: RegistryTrust, login: PullCredentials | None
+    ) -> Sequence[str]:
+        """An update may wait for days, and registries limit these requests, so the last results are kept."""
+        if (listed := self._indexes.get(reference)) is None:
+            listed = await trio.to_thread.run_sync(
+                listed_digests, parse(reference), trust, login, abandon_on_cancel=True
+            )
+            self._indexes = dict([*self._indexes.items(), (reference, listed)][-_INDEXES_KEPT:])
+        return listed
 
     async def health_check(self, image: Image) -> ImageHealthCheck | None:
         return await trio.to_thread.run_sync(_read_health_check, await self.directory(), image.id)

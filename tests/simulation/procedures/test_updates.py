@@ -18,6 +18,25 @@ async def why(cluster):
     return " ".join((await cluster.run("why app/shop")).split())
 
 
+async def test_only_the_images_of_the_pods_architectures_count(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run("label node w2 kubernetes.io/arch=arm64 --overwrite")
+        running = move(cluster, 1).partition("@")[2]
+        await cluster.run(f"deploy --image {TAG} --every 1m --replicas 2")
+        assert {each.spec.node_name for each in cluster.pods("shop-")} == {"w1", "w2"}
+
+        def move_index(version, *unchanged):
+            index = move(cluster, version).partition("@")[2]
+            for node in unchanged:
+                cluster.world.workers[node].runtime.images.indexes[index] = [running]
+
+        move_index(2, "w1", "w2")
+        await trio.sleep(150)
+        assert not updates(cluster)
+        move_index(3, "w1")
+        await finish_update(cluster, 1)
+
+
 async def test_a_digest_waits_and_is_released_once(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         first = move(cluster, 1)

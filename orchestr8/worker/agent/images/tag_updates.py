@@ -7,6 +7,7 @@ reports the digests. The masters compare them with the running images, and nothi
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import chain
 
 import msgspec
 import trio
@@ -100,17 +101,24 @@ async def _resolve(
             try:
                 with raising(ImagePullFailed, "a tag lookup", ImagePullFailed, image=name):
                     digest = await store.tag_digest(f"{name}:{reference.tag}", trusted, login)
+                    local = {each for image in await store.list() for each in _digests_of(image)}
+                    # An index changes whenever the image of any architecture does.
+                    listed = () if digest in local else await store.listed_digests(f"{name}@{digest}", trusted, login)
             except ImagePullFailed as failure:
                 error = failure.message
             else:
-                return NewestImage(name=reference.exact, digests=(digest,))
+                return NewestImage(name=reference.exact, digests=(digest, *sorted(local.intersection(listed))))
     return NewestImage(name=reference.exact, error=error[:_ERROR_CHARS])
 
 
 def _with_local_digest(newest: NewestImage, local_images: Sequence[Image]) -> NewestImage:
-    """A multi-architecture image has two digests, and a container may report either."""
-    own = (each.digest for each in local_images for name in each.names if name.partition("@")[2] in newest.digests)
-    return msgspec.structs.replace(newest, digests=tuple(dict.fromkeys((*newest.digests, *filter(None, own)))))
+    """An image also has the digest of each index that it was pulled through, and a container may report any."""
+    same = (digests for digests in map(_digests_of, local_images) if not set(digests).isdisjoint(newest.digests))
+    return msgspec.structs.replace(newest, digests=tuple(dict.fromkeys(chain(newest.digests, *same))))
+
+
+def _digests_of(image: Image) -> list[str]:
+    return list(filter(None, (image.digest, *(each.partition("@")[2] for each in image.names))))
 
 
 def tags_to_check(assignments: Assignments) -> dict[Reference, tuple[PullSource, ...]]:

@@ -258,7 +258,7 @@ class ImageStep:
                 report = inspection.ImageReport(
                     ids=ids[:_REPORTED_MAX],
                     volumes=image.volumes[:_REPORTED_MAX],
-                    digest=next((each for each in newest.digests if each in ids), "") if newest else "",
+                    digest=next((each for each in newest.digests[:1] if each in ids), "") if newest else "",
                     health_check=check if len(msgspec.json.encode(check)) <= _HEALTH_CHECK_BYTES else None,
                 )
         text = msgspec.json.encode(report).decode()

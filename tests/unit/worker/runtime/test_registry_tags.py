@@ -12,23 +12,33 @@ import pytest
 
 from orchestr8.api.images.names import parse
 from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials, RegistryTrust
-from orchestr8.worker.runtime.registry_tags import tag_digest
+from orchestr8.worker.runtime.registry_tags import listed_digests, tag_digest
 
 DIGEST = "sha256:" + "ab" * 32
+SCOPE = "repository:shop/web:pull"
 LOGIN = PullCredentials(username="ann", password="pä:ss")
 
 
 class _Handler(BaseHTTPRequestHandler):
     def do_HEAD(self):
-        if self.headers["authorization"] != "Bearer repository:shop/web:pull":
+        self.server.logins.append(self.headers["authorization"])
+        if self.server.moved_to:
+            self._send(307, {"location": self.server.moved_to + self.path.replace("/vanity/", "/shop/")})
+        elif self.headers["authorization"] != f"Bearer {SCOPE}":
             realm = self.server.realm or f"http://{self.headers['host']}/token?a=b"
-            self._send(401, {"www-authenticate": f'Bearer realm="{realm}",service="lab, east"'})
+            self._send(401, {"www-authenticate": f'Bearer realm="{realm}",service="lab, east",scope="{SCOPE}"'})
+        elif self.path.endswith("/renamed"):
+            self._send(302, {"location": "1"})
         else:
             digests = {"1": DIGEST, "odd": "<b>"}
             tag = self.path.removeprefix("/v2/shop/web/manifests/")
             self._send(200 if tag in digests else 404, {"docker-content-digest": digests.get(tag, "")})
 
     def do_GET(self):
+        if self.path.startswith("/v2/"):  # like some registries, it sends no digest here
+            self._send(200, {})
+            self.wfile.write(json.dumps({"manifests": [{"digest": self.path[-71:], "size": 1}]}).encode())
+            return
         is_known = self.headers["authorization"] == f"Basic {base64.b64encode('ann:pä:ss'.encode()).decode()}"
         self._token(parse_qs(urlsplit(self.path).query), is_known, "token")
 
@@ -59,10 +69,13 @@ class _Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def registry():
     with HTTPServer(("127.0.0.1", 0), _Handler) as server:
-        server.realm = ""
+        server.realm, server.moved_to, server.logins = "", "", []
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         yield server
         server.shutdown()
+
+
+vanity = pytest.fixture(registry.__wrapped__, name="vanity")
 
 
 def _digest(registry, tag="1", login=LOGIN, insecure=True):
@@ -93,3 +106,18 @@ def test_file_url_is_rejected_as_token_realm(registry, tmp_path):
     registry.realm = (tmp_path / "token").as_uri()
     with pytest.raises(ImagePullFailed, match="without TLS"):
         _digest(registry)
+
+
+def test_a_redirect_within_the_registry_keeps_the_method_and_the_token(registry):
+    assert _digest(registry, tag="renamed") == DIGEST
+
+
+def test_a_name_that_redirects_to_another_registry_gets_no_token(registry, vanity):
+    vanity.moved_to, host = f"http://127.0.0.1:{registry.server_port}", f"127.0.0.1:{vanity.server_port}"
+    assert tag_digest(parse(f"{host}/vanity/web:1"), RegistryTrust(insecure=(host,)), LOGIN) == DIGEST
+    assert vanity.logins == [None]
+
+
+def test_an_index_is_read_by_its_digest(registry):
+    host = f"127.0.0.1:{registry.server_port}"
+    assert listed_digests(parse(f"{host}/shop/web@{DIGEST}"), RegistryTrust(insecure=(host,)), None) == [DIGEST]

@@ -6,6 +6,7 @@ import random
 from types import SimpleNamespace
 
 import msgspec
+import pytest
 import trio
 
 from orchestr8.api.cluster.image_settings import ImageSettings
@@ -36,8 +37,9 @@ def test_only_registry_tags_are_checked_and_only_if_enabled():
 async def test_check_schedule_and_reported_digests(autojump_clock, nursery):
     asked = []
 
-    async def verb(_name):
-        asked.append(trio.current_time())
+    async def verb(name):
+        if name.endswith(("digest", "digests")):
+            asked.append(trio.current_time())
 
     store = FakeImages(verb, NameGenerator(random.Random(1)))
     newest = NewestImages(store, _assignments, on_change=lambda: None)
@@ -45,8 +47,27 @@ async def test_check_schedule_and_reported_digests(autojump_clock, nursery):
     await trio.sleep(1)
     assert [(each.digests, each.error) for each in newest.report([])] == [((), "the registry answers 404")]
     store.tags[WEB] = "sha256:list"
+    store.here[WEB] = here = Image(
+        id="i", names=(WEB, "docker.io/library/web@sha256:list"), size_bytes=1, digest="sha256:amd64"
+    )
     newest.changed.set()
     await trio.sleep(RETRY_SECONDS + CHECK_SECONDS)
     assert asked == [0, RETRY_SECONDS, RETRY_SECONDS + CHECK_SECONDS]
-    here = Image(id="i", names=(WEB, "docker.io/library/web@sha256:list"), size_bytes=1, digest="sha256:amd64")
     assert [each.digests for each in newest.report([here])] == [("sha256:list", "sha256:amd64")]
+
+
+@pytest.mark.parametrize(("own", "is_same"), [("sha256:amd64", True), ("sha256:rebuilt", False)])
+async def test_a_new_index_names_the_same_image_unless_this_architecture_has_changed(
+    autojump_clock, nursery, own, is_same
+):
+    async def verb(_name):
+        await trio.lowlevel.checkpoint()
+
+    store = FakeImages(verb, NameGenerator(random.Random(1)))
+    store.here[WEB] = Image(id="i", names=("docker.io/library/web@sha256:old",), size_bytes=1, digest="sha256:amd64")
+    store.tags[WEB], store.indexes["sha256:new"] = "sha256:new", [own, "sha256:arm64"]
+    newest = NewestImages(store, _assignments, on_change=lambda: None)
+    nursery.start_soon(newest.run)
+    await trio.sleep(1)
+    (reported,) = newest.report(await store.list())
+    assert reported.digests == (("sha256:new", "sha256:amd64", "sha256:old") if is_same else ("sha256:new",))
