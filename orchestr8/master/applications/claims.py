@@ -20,7 +20,7 @@ from orchestr8.api.storage.volume import AWAITS_RESTORE
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import COPY_STATE, USED
 from orchestr8.applications.databases.objects import DATABASE_LABEL, check_no_claim, older_postgres_claims
-from orchestr8.applications.objects import Document, set_annotation
+from orchestr8.applications.objects import APPLICATION_LABEL, Document, set_annotation
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.update import CLAIM, check_not_deleted
 from orchestr8.errors import Conflict, Forbidden
@@ -80,11 +80,27 @@ async def check_claims(
             continue
         if choice == "ignore" or (choice != "restore" and respects_discards and await _was_discarded(api, name)):
             continue
+        await _check_not_misnamed(api, claim)
         if places := await _find_for_new_claim(api, name, choice):
             found[name] = places
         elif database and database not in versioned:
             await _check_no_other_version(api, database, name)
     return _choose(api, found, choice)
+
+
+async def _check_not_misnamed(api: RequesterApi, claim: PersistentVolumeClaim) -> None:
+    """`--volume NAME:PATH` names a volume within the application, but a user may expect it to mount that claim."""
+    name, namespace = claim.metadata.name, api.namespace
+    meant = name.removeprefix(f"{claim.metadata.labels.get(APPLICATION_LABEL)}-")
+    other = await api.get(PersistentVolumeClaim, meant) if meant != name and "-" in meant else None
+    if other is not None and (owner := other.metadata.labels.get(APPLICATION_LABEL)):
+        copy_data = f"orchestr8 volume backup {meant} -n {namespace} -o {meant}.tar"
+        raise OperationFailed(
+            f"nothing was deployed, because the new claim {name} would start empty: {meant} belongs to {owner}",
+            f"to use that data, deploy with `--name {owner}`. To copy it, run `{copy_data}`, deploy with "
+            f"`--deleted-data ignore`, and run `orchestr8 volume restore {name} {meant}.tar -n {namespace}`",
+            BAD_OPTION,
+        )
 
 
 async def _find_deleted(api: RequesterApi, name: str) -> PersistentVolumeClaim | None:

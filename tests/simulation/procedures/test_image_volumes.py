@@ -116,6 +116,17 @@ async def test_an_update_may_add_a_volume_but_not_move_one(tmp_path, autojump_cl
         assert cluster.storage.read("shop-srv-files") == ["1", "2"] and mounts(cluster) == {"/data": "shop-srv-files"}
 
 
+async def test_a_volume_with_the_name_of_another_applications_claim_does_not_start_empty(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, "v1", script=writer("/data"), volumes=("/data",)))
+        await cluster.run("delete app shop", "y\n")
+        renamed = f"deploy --image {cluster.push(TAG)} --name store --volume shop-data:/data"
+        assert "deploy with `--name shop`" in await cluster.fail(renamed, 2)
+        assert claims(cluster) == ["shop-data"]
+        await cluster.run(f"{renamed} --deleted-data ignore")
+        assert claims(cluster) == ["shop-data", "store-shop-data"]
+
+
 async def test_an_update_does_not_start_empty_beside_the_trash(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await cluster.run(deploy(cluster, "v1", script=writer("/data"), volumes=("/data",)))
