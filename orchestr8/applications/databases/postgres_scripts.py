@@ -13,8 +13,10 @@ _REPLAY = read_script("replay_wal.sh")
 
 # PostgreSQL keeps its WAL for as long as this command fails, so it drops a segment instead, and the node notices the
 # gap. The spool takes at most 4 GiB or half of the free space, and is given up if less than 64 MiB are free.
+# Names with a dot, such as the .backup file of each pg_basebackup, are no segments, so no upload would remove them.
 _SPOOL = r"""[ -e /data/wal/position ] || exit 0
-free=$(df -Pm /data | awk 'NR == 2 { print $4 }') used=$(($(ls /data/wal | grep -c '^0') * 16))
+case $2 in *.*) exit 0 ;; esac
+free=$(df -Pm /data | awk 'NR == 2 { print $4 }') used=$(($(ls /data/wal | grep -c '^0[^.]*$') * 16))
 if [ "$free" -lt 64 ]; then
   rm -f /data/wal/0*
 elif [ $used -lt "$free" ] && [ $used -lt 4096 ]; then
