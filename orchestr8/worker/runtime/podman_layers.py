@@ -136,9 +136,13 @@ def export_layer(store: Path, digest: str, blobs: Path) -> None:
 
 
 def incomplete_layers(store: Path) -> set[str]:
-    """Return the IDs of the layers that Podman is unpacking, or none if the store cannot be read. This call blocks."""
+    """Return names for the layers that Podman is unpacking, or none if the store cannot be read. This call blocks.
+
+    Since 5.8, Podman unpacks a layer in a temporary directory, and records it only afterwards.
+    """
     try:
-        return {key for key, each in _read_index(store / _LAYERS).items() if each.get("flags", {}).get("incomplete")}
+        flagged = {key for key, each in _read_index(store / _LAYERS).items() if each.get("flags", {}).get("incomplete")}
+        return flagged | {each.name for each in store.glob("overlay/tempdirs/temp-dir-*")}
     except (OSError, UnknownLayout):
         return set()
 
