@@ -288,6 +288,8 @@ def host_problem(host: str) -> str:
     host = normalize_host(host)
     if not syntax.address(host):
         return "must be a DNS name, not an IP address"
+    if not host.isascii():
+        return "must be written in ASCII, with the Punycode form (xn--...) that your domain's registrar shows"
     if syntax.subdomain(host) or any(map(syntax.label, host.split("."))):
         return "must be an ASCII host name such as shop.example.org, without a scheme, port, path or wildcard"
     return ""

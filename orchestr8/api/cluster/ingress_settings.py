@@ -54,7 +54,7 @@ class AcmeSettings(ApiStruct, frozen=True, kw_only=True):
         str | None,
         about("ACME directory URL, such as https://acme-v02.api.letsencrypt.org/directory. If unset, ACME is off."),
     ] = None
-    email: Annotated[str | None, about("Email address for notices from the certificate authority.")] = None
+    email: Annotated[str | None, about("Contact address for the certificate authority.")] = None
     ca_bundle: Annotated[
         str | None, about("PEM CA bundle used to verify the ACME server. Defaults to the system's.")
     ] = None

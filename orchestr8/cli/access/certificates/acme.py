@@ -20,7 +20,7 @@ def acme_commands() -> None:
 
 @acme_commands.command()
 @click.option("--acme-directory", metavar="URL", help="ACME server; default: the current one, or Let's Encrypt.")
-@click.option("--email", metavar="ADDRESS", help="Address for notices from the certificate authority.")
+@click.option("--email", metavar="ADDRESS", help="Contact address for the authority. For expiry alerts, use `notify`.")
 @with_cluster
 def enable(cluster: Cluster, acme_directory: str | None, email: str | None) -> None:
     """Obtain and renew a certificate for each site.
