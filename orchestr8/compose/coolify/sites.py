@@ -17,9 +17,12 @@ _CHECKED_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([0-9]{1,5})")
 _USED_VARIABLE = re.compile(r"(?<!\$)\$\{?(\w++)(?!:?[-+?])", re.ASCII)
 # Coolify's code, not its templates, gives these images their sites, and puts each site's URL in a variable.
 _BUILT_IN_SITES = {
-    "minio|pgsty/silo": {"MINIO_SERVER_URL": ("MINIO", 9000), "MINIO_BROWSER_REDIRECT_URL": ("MINIO_CONSOLE", 9001)},
-    "logto": {"LOGTO_ENDPOINT": ("LOGTO", 3001), "LOGTO_ADMIN_ENDPOINT": ("LOGTO_ADMIN", 3002)},
-    "garage": {
+    ("minio", "pgsty/silo"): {
+        "MINIO_SERVER_URL": ("MINIO", 9000),
+        "MINIO_BROWSER_REDIRECT_URL": ("MINIO_CONSOLE", 9001),
+    },
+    ("logto",): {"LOGTO_ENDPOINT": ("LOGTO", 3001), "LOGTO_ADMIN_ENDPOINT": ("LOGTO_ADMIN", 3002)},
+    ("garage",): {
         "GARAGE_S3_API_URL": ("GARAGE", 3900),
         "GARAGE_WEB_URL": ("GARAGE_WEB", 3902),
         "GARAGE_ADMIN_URL": ("GARAGE_ADMIN", 3903),
@@ -80,7 +83,8 @@ def _built_in_sites(
 ) -> Iterator[tuple[str, TemplateSite]]:
     """A value without a host name of its own, such as an internal URL, stays as it is and gets no site."""
     for name, service in services:
-        known = (sites for images, sites in _BUILT_IN_SITES.items() if re.search(images, str(service.get("image"))))
+        image = str(service.get("image"))
+        known = (sites for words, sites in _BUILT_IN_SITES.items() if any(each in image for each in words))
         if (sites := next(known, {})).keys() <= _used_variables([(name, service)]):
             for variable, (site, port) in sites.items():
                 if variable not in given:
