@@ -17,6 +17,8 @@ ENABLE_INGRESS: Document = {"spec": {"ingress": {"enabled": True}}}
 INGRESS_ENABLED = "Enabled Ingress: the nodes now accept HTTP and HTTPS requests."
 CERTIFICATE_FAILED = "CertificateFailed"
 RESPONSE_SECONDS = 15.0
+# On a busy node, an application's first response can take this long. Repeating the request would only add to its load.
+SLOW_RESPONSE_SECONDS = 45.0
 
 # The result of a request to a proxy is an HTTP status, or one of these.
 REFUSES = "does not accept HTTPS connections"
@@ -39,11 +41,15 @@ _ADDRESSES_SHOWN = 3
 
 
 class SiteObstacle(NamedTuple):
-    """A reason why the host is not served yet. The wait fails once it has lasted for ``patience_seconds``."""
+    """A reason why the host is not served yet. The wait fails once it has lasted for ``patience_seconds``.
+
+    With ``is_slow``, the next request gets SLOW_RESPONSE_SECONDS.
+    """
 
     text: str
     hint: str = ""
     patience_seconds: float = math.inf
+    is_slow: bool = False
 
 
 def check_host_is_free(report: Document, host: str, ingress: str, guards: Collection[str] = ()) -> None:
@@ -108,7 +114,8 @@ def response_obstacle(report: Document, ingress: str, results: Mapping[str, Prox
             hint = "stop any other program on that node's ports 80 and 443. For details: orchestr8 status"
             return SiteObstacle(f"the proxy on {address} {result}", hint, _PERSISTENT_SECONDS)
         if problem := proxy_problem(address, result):
-            return SiteObstacle("; ".join(report["problems"][ingress]) or problem, "", _PERSISTENT_SECONDS)
+            text = "; ".join(report["problems"][ingress]) or problem
+            return SiteObstacle(text, "", _PERSISTENT_SECONDS, is_slow=result == NO_RESPONSE)
     return None
 
 

@@ -125,7 +125,8 @@ SIMULATIONS = (
 )
 # The longest parts come first, so that all end at about the same time. The parts that are bound by the CPU have a
 # lower priority. Only the simulations have no deadlines in real time, so only they can have the lowest. The fault
-# tests have the highest, because they count elections, and a master that waits a second for the CPU causes one.
+# tests have the highest, because they count elections, and a master that waits a second for the CPU causes one. The
+# fleet comes next: it builds and runs real applications, which miss a release's deadlines on a tenth of a core.
 SYSTEM = (
     *SIMULATIONS,
     Part("integration", 30, tests=("tests/integration",), niceness=5),
@@ -144,7 +145,7 @@ SYSTEM = (
         slow_setup=("previous-root", "newest-libraries"),
         load=4,  # its slow tests send requests at a fixed rate, which overwhelms hosts that are short of CPU time
     ),
-    Part("fleet", 40, tests=("tests/fleet",), setup=(*_PROGRAMS, "fleet-packages"), load=4),  # it builds real projects
+    Part("fleet", 40, tests=("tests/fleet",), setup=(*_PROGRAMS, "fleet-packages"), load=4, niceness=-4),
     Part("masters", 20, tests=("tests/cluster",), ignored=_OWN_CLUSTERS, marker="three_masters"),
     Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django", "starter-projects")),
     Part("faults", 20, tests=_cluster("faults", "raft", "runtime"), niceness=-8),

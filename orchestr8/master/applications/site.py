@@ -32,6 +32,7 @@ from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.service_ports import backend_mismatches
 from orchestr8.master.status.problems.cluster import pod_problem
+from orchestr8.util.async_programs import in_background
 
 _POLL_SECONDS = 0.1
 _SERVER_ERROR_SECONDS = 3.0  # an old pod may still receive a request, and an application may be warming up
@@ -82,10 +83,34 @@ class ReleaseSites:
 
     async def wait_until_served(self, session: ReleaseSession, host: str) -> tuple[Document, str]:
         """Return the host's report, and the server error with which the application responds, or ""."""
-        previous, since, started = None, 0.0, trio.current_time()
+        previous: SiteObstacle | None = None
+        since, started = 0.0, trio.current_time()
+
+        async def pause(obstacle: SiteObstacle, seconds: float) -> None:
+            is_failing = trio.current_time() - started >= corrections.SITE_SECONDS
+            if is_failing and (correction := corrections.find_correction(session)):
+                raise corrections.replaced(f"{report['url']} is not served: {obstacle.text}", correction)
+            await session.pause(f"waiting for the site: {obstacle.text}", seconds, is_failing=is_failing)
+
+        async def request_slow_site(known: SiteObstacle) -> SiteObstacle | None:
+            """The long wait must not delay the timeout, a cancellation, or the release that corrects this one."""
+            found: list[SiteObstacle | None] = []
+
+            async def request() -> None:
+                found.append(await self._request(report, results, site_check.SLOW_RESPONSE_SECONDS))
+
+            async with in_background(request):
+                while not (found or session.is_overdue):
+                    await pause(known, _POLL_SECONDS)
+            return found[0] if found else known
+
         while True:
             report, results = await read_host_report(session, host), dict[str, ProxyResult]()
-            obstacle = await self._find_obstacle(host, report, results)
+            obstacle = await self._find_obstacle(host, report)
+            if obstacle is None and previous is not None and previous.is_slow:
+                obstacle = await request_slow_site(previous)
+            elif obstacle is None:
+                obstacle = await self._request(report, results, site_check.RESPONSE_SECONDS)
             error = "" if obstacle else site_check.server_error(report, results)
             if error:
                 obstacle = SiteObstacle(error, "", _SERVER_ERROR_SECONDS)
@@ -93,11 +118,7 @@ class ReleaseSites:
                 previous, since = obstacle, trio.current_time()
             if obstacle is None or session.is_overdue or trio.current_time() >= since + obstacle.patience_seconds:
                 break
-            is_failing = trio.current_time() - started >= corrections.SITE_SECONDS
-            if is_failing and (correction := corrections.find_correction(session)):
-                raise corrections.replaced(f"{report['url']} is not served: {obstacle.text}", correction)
-            step = f"waiting for the site: {obstacle.text}"
-            await session.pause(step, 1.0 if error else _POLL_SECONDS, is_failing=is_failing)
+            await pause(obstacle, 1.0 if error else _POLL_SECONDS)
         if obstacle is not None and not error:
             ingress = session.view.get(Ingress, session.namespace, self._ingress) if results else None
             if ingress and not obstacle.hint and (wrong := next(backend_mismatches(session.view, ingress), None)):
@@ -109,23 +130,29 @@ class ReleaseSites:
             session.warn(f"the leader cannot reach {', '.join(unreachable)}, so the site was not tested there")
         return report, error
 
-    async def _find_obstacle(self, host: str, report: Document, results: dict[str, ProxyResult]) -> SiteObstacle | None:
-        """Return what is still missing. If the site is requested, ``results`` receives the result from each node."""
+    async def _find_obstacle(self, host: str, report: Document) -> SiteObstacle | None:
+        """Return what is still missing before the site can be requested."""
         api = self._api
         if obstacle := site_check.acceptance_obstacle(report, self._ingress):
             return obstacle
-        pods = proxies(api.view, node_proxies(cluster_settings(api.view).spec.ingress))
         if not report["addresses"]:
+            pods = proxies(api.view, node_proxies(cluster_settings(api.view).spec.ingress))
             visible = pods if api.may(Attributes("list", "", "pods", namespace=NAMESPACE)) else []
             problems = ((each, pod_problem(api.view, each, api.deps.clock.now())) for each in visible)
             return site_check.proxy_obstacle((pod.metadata.name, each.cause) for pod, each in problems if each)
         if not report["issuer"]:
             failures = await self._certificate_failures(host)
             return site_check.certificate_obstacle(report, host, self._ingress, failures, self._old_failures[host])
+        return None
+
+    async def _request(self, report: Document, results: dict[str, ProxyResult], seconds: float) -> SiteObstacle | None:
+        """Request the site through every proxy. ``results`` receives the result from each node."""
+        api = self._api
+        pods = proxies(api.view, node_proxies(cluster_settings(api.view).spec.ingress))
 
         async def request(proxy: Pod) -> None:
             results[proxy.spec.node_name or ""] = await request_site(
-                api.deps, proxy, report["url"], report["certificate"]
+                api.deps, proxy, report["url"], report["certificate"], seconds
             )
 
         async with trio.open_nursery() as nursery:

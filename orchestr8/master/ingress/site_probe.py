@@ -58,14 +58,16 @@ async def probe_site(deps: FeatureDeps, namespace: str, host: str) -> ProxyResul
     return site_check.UNREACHABLE
 
 
-async def request_site(deps: FeatureDeps, proxy: Pod, address: str, certificate: str) -> ProxyResult:
+async def request_site(
+    deps: FeatureDeps, proxy: Pod, address: str, certificate: str, timeout_seconds: float = site_check.RESPONSE_SECONDS
+) -> ProxyResult:
     """The leader may not trust the issuer, so the proxy's certificate is compared with the expected one instead."""
     expected = ssl.PEM_cert_to_DER_cert(certificate)
 
     def compare(presented: bytes) -> str:
         return "" if presented == expected else site_check.OLD_CERTIFICATE
 
-    result = await _request(deps, proxy, address, compare, site_check.RESPONSE_SECONDS)
+    result = await _request(deps, proxy, address, compare, timeout_seconds)
     if result in (site_check.NO_HANDSHAKE, site_check.NO_CERTIFICATE):
         return site_check.OLD_CERTIFICATE
     return site_check.NO_RESPONSE if result == site_check.CLOSED else result

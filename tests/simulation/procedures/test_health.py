@@ -256,6 +256,20 @@ async def test_a_wrong_target_port_is_named_and_a_deploy_corrects_it(tmp_path, a
         await sites.recovers()
 
 
+@pytest.mark.parametrize(("seconds", "is_released"), [(40, True), (3600, False)])
+async def test_a_release_waits_for_a_slow_first_response(tmp_path, autojump_clock, seconds, is_released):
+    async with two_sites(tmp_path) as sites:
+        version, handle = sites.owner.images.new_version("wiki"), sites.owner.programs.handle
+
+        async def handle_slowly(app, write):
+            await trio.sleep(seconds if app.version == version else 0)
+            return await handle(app, write)
+
+        sites.owner.programs.handle = handle_slowly
+        result = await sites.cluster.attempt(descriptions.deploy_command(sites.owner.images, WIKI, version))
+        assert (result.exit_code == 0, "gets no response" in result.output) == (is_released, True), result.output
+
+
 @pytest.mark.parametrize("flaw", ["500", "hang"])
 async def test_a_failed_first_release_is_down_from_its_failure_on(tmp_path, autojump_clock, flaw):
     async with owned_cluster(Scenario(1, 20, ()), tmp_path, 1) as owner:
