@@ -7,7 +7,9 @@ import re
 from contextlib import suppress
 
 from orchestr8 import limits
-from orchestr8.applications.databases.dump_text import translate_mariadb_dump, translate_postgres_dump
+from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
+from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
+from orchestr8.applications.databases.dumps.postgres_settings import Target as Database
 from orchestr8.errors import BadRequest
 from tests.fuzz.target import Target
 
@@ -17,6 +19,9 @@ _SEEDS = (
     b'COPY public."a" (b, c) FROM stdin;\n1\t\\N\n\\.\nALTER TABLE a OWNER TO b;\n',
     b"CREATE EXTENSION a; /* ; */ SELECT pg_catalog.setval('a', 1);\n",
     b"CREATE FUNCTION a() BEGIN ATOMIC SELECT CASE WHEN b THEN 1 END; END;\n",
+    b"CREATE DATABASE a LOCALE = 'C'; ALTER ROLE a IN DATABASE a SET b.c TO 'd', e; CREATE POLICY a ON b.c TO d, e;\n",
+    b"SET client_encoding = 'SJIS'; CREATE EXTENSION pg_cron SCHEMA a; CREATE EVENT TRIGGER a; DROP TABLE a.b;\n",
+    b"SET @a = @@sql_mode, NAMES sjis;\nDELIMITER //\nCREATE DEFINER=a@b TRIGGER a.b INSERT INTO a.c COLLATE d//\n",
     b"-- MariaDB dump 1\nCREATE DATABASE a\n;\nUSE `a`;\n/*!50013 DEFINER=`a`@`b` */;\n-- Dump completed\n",
 )
 
@@ -24,17 +29,19 @@ _SEEDS = (
 def run(data: bytes) -> None:
     lines = io.BytesIO(data).readlines()
     with suppress(BadRequest):
-        assert b"".join(translate_mariadb_dump(lines)).count(b"\n") == len(lines) + 1
+        assert b"".join(MariadbTranslator(lines).translate()).count(b"\n") == len(lines) + 1
     with suppress(BadRequest):
-        *pieces, _ = translate_postgres_dump(lines, set())
-        assert b"".join(pieces).count(b"\n") == len(lines)
+        output = b"".join(PostgresTranslator(lines, Database(), replace=True).translate())
+        *translated, commit, _ = io.BytesIO(output).readlines()
+        assert len(translated) == len(lines) and _STATEMENT.sub(b"", commit) == b"commit;\n"
         is_copying = False
-        for piece in pieces:
-            if statement := _STATEMENT.fullmatch(piece):
-                is_copying = bytes.fromhex(statement[1].decode()).upper().startswith(b"COPY")
+        for line in translated:
+            if is_copying:
+                is_copying = line not in (b"\\.\n", b"\\.\r\n")
             else:
-                assert is_copying or piece == b"\n"
-                is_copying &= piece not in (b"\\.\n", b"\\.\r\n")
+                assert _STATEMENT.sub(b"", line) == b"\n"
+                texts = [bytes.fromhex(each.decode()) for each in _STATEMENT.findall(line)]
+                is_copying = any(re.match(rb"(?is)COPY\s.*FROM\s+stdin\b", each) for each in texts[-1:])
 
 
 TARGET = Target(

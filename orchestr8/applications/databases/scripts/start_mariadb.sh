@@ -23,4 +23,4 @@ alter user app identified by '$DATABASE_PASSWORD';
 grant all on app.* to app;
 END
 exec mariadbd --datadir=/data/mariadb --socket=/tmp/mariadb.sock --pid-file=/tmp/mariadb.pid \
-  --bind-address='*' --skip-name-resolve --init-file=/tmp/init.sql
+  --bind-address='*' --skip-name-resolve --init-file=/tmp/init.sql --max-allowed-packet=1G --event-scheduler=ON

@@ -156,19 +156,20 @@ def shell(cluster: Cluster, name: str, arguments: tuple[str, ...], admin: bool) 
 
 @database.command("import", epilog="\b\nExamples:\n  orchestr8 database import db dump.sql.gz\n")
 @_NAME_ARGUMENT
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(exists=True, path_type=Path))
 @click.option("--replace", is_flag=True, help="Discard the database's present contents if the import succeeds.")
+@click.option("--skip", multiple=True, metavar="WORDS", help="Leave out the statements that begin with these words.")
 @yes_option
 @with_cluster
-def import_(cluster: Cluster, name: str, file: Path, replace: bool, yes: bool) -> None:
+def import_(cluster: Cluster, name: str, file: Path, replace: bool, skip: tuple[str, ...], yes: bool) -> None:
     """Import a dump from pg_dump, mariadb-dump or mysqldump.
 
     The import takes a restore point and runs as the application's user. If a statement fails, nothing changes.
     """
-    if not file.is_file():
+    if not file.is_file() and not file.is_dir():
         raise click.UsageError("FILE is read twice, so it cannot be a pipe: save the dump first")
     transfer = DumpTransfer(cluster, find_database(cluster, name), _wait_for_pod(cluster, name))
-    transfer.import_dump(file, replace=replace, yes=yes)
+    transfer.import_dump(file, replace=replace, yes=yes, skipped=skip)
 
 
 @database.command(epilog="\b\nExamples:\n  orchestr8 database export db -o dump.sql.gz\n")
