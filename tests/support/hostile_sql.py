@@ -83,8 +83,9 @@ class Generator:
         def literal() -> str:
             return "'" + self.text().replace("'", "''") + "'"
 
+        citext = "extension citext schema extensions" if version >= 13 else "domain extensions.citext as text"
         lines = [
-            f"""create schema extensions; create extension citext schema extensions;
+            f"""create schema extensions; create {citext}; grant usage on schema extensions to shop;
             alter database shop set search_path = "$user", public, extensions;
             alter database shop set timezone = 'Europe/Berlin'; set role shop;
             create table accounts (email extensions.citext primary key); insert into accounts values ('A@Example.org');

@@ -118,6 +118,11 @@ class DataPlan:
                 f"restoring claim {data.claim} from {data.origin} needs the role admin, or `create` on operations. "
                 f"A restore point needs neither: see `orchestr8 rollback {self._subject.arguments} --dry-run`"
             )
+        if data.record is not None and data.record.replay is not None:
+            self._api.warn(
+                f"PostgreSQL's archive has no settings: those from ALTER SYSTEM return to backup {data.record.id}, "
+                "so repeat any later change"
+            )
         self.items.append(data)
 
     def leave(self, data: UnprotectedData, *, must_ask: bool) -> None:

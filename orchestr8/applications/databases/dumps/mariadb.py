@@ -25,7 +25,9 @@ from orchestr8.errors import BadRequest
 _Change = tuple[int, int, bytes]
 
 _HEAD_TOKENS, _MOST_TOKENS, _MOST_VARIABLES = 10, 500_000, 1_000
-_ROWS = re.compile(rb"(?i)(?:INSERT|REPLACE)\s++(?:IGNORE\s++)?INTO\s++(?:`[^`]*+`|\w++)\s++(?:\(`|VALUES\b)")
+_ROWS = re.compile(
+    rb"(?i)(?:INSERT|REPLACE)\s++(?:IGNORE\s++)?INTO\s++(?:`[^`]*+`|\w++)\s*+(?:\(`|\([\w\s,]*+\)|VALUES\b)"
+)
 _DATABASE_OPTIONS = ("character", "charset", "collate", "comment", "default")
 _PROGRAMS = ("event", "function", "package", "procedure", "trigger")
 _SYSTEM_DATABASES = ("information_schema", "mariadb_schema", "mysql", "oracle_schema", "performance_schema", "sys")

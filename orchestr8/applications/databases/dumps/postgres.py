@@ -39,7 +39,8 @@ from orchestr8.errors import BadRequest
 
 REFUSED_SETTING = "orchestr8 could not set "  # the start of a warning from the server
 _LARGEST_BYTES = 500 * limits.MIB  # twice as many digits must fit in the server's limit of 1 GiB
-_PIECE_BYTES, _MOST_TOKENS, _MOST_PREPARED = 256 * limits.KIB, 400, 200
+_PIECE_BYTES, _HEAD_TOKENS, _MOST_TOKENS, _MOST_PREPARED = 256 * limits.KIB, 12, 2_000, 200
+_PLAIN_DEFINITION = re.compile(rb"CREATE (?:TABLE|VIEW|INDEX|SEQUENCE) |COPY ")  # only its name matters
 _INSERT = re.compile(rb'(?i)INSERT\s+INTO\s+"?(\w*)')
 _CONNECT = re.compile(rb"""\\c(?:onnect)? +(?:-reuse-previous=on +)?(?:"dbname='(.*)'"\s*$|("[^"]*"|\S+))""")
 _NAME = rb'(?:"[^"]*+"|[\w.$\x80-\xff]){1,300}'
@@ -116,7 +117,8 @@ class PostgresTranslator(Translator):
         if (insert := _INSERT.match(statement.code)) and decode(insert[1]) not in self._absent_schemas:
             self._begin_objects()
             return statement.text
-        tokens = list(islice(self._tokenize(statement), _MOST_TOKENS))
+        most = _HEAD_TOKENS if _PLAIN_DEFINITION.match(statement.code) else _MOST_TOKENS
+        tokens = list(islice(self._tokenize(statement), most))
         words = [each.word for each in tokens]
         self._remember_title(statement, self._lexer.line)
         if not words or self._read_environment(statement, tokens, words):
@@ -144,29 +146,32 @@ class PostgresTranslator(Translator):
             case ["rollback" | "abort", *_] | ["prepare", "transaction", *_]:
                 raise BadRequest(f"line {statement.line} would interrupt the import's transaction: remove it")
             case ["set", "client_encoding", _, _] | ["set", "names", _]:
-                self._lexer.set_encoding(_value(statement, tokens[-1]))
+                self._lexer.set_encoding(self._lexer.value(statement, tokens[-1]))
                 return False
             case ["set", "standard_conforming_strings", _, _]:
-                self._lexer.has_standard_strings = _value(statement, tokens[-1]).lower() not in ("off", "false", "0")
+                self._lexer.has_standard_strings = self._lexer.value(statement, tokens[-1]).lower() not in (
+                    "off",
+                    "false",
+                    "0",
+                )
                 return False
             case ["grant" | "revoke", *_] | ["alter", "default", "privileges", *_]:
                 self._warn("left out the privileges of the source's roles, because the user app owns everything")
-            case ["alter", "database", *_] | ["alter", "role" | "user", _, "in", "database" | "set", *_]:
-                self._read_setting(statement, tokens, words)
-            case ["alter", "role" | "user", _, "set", *_]:
+            case ["alter", "database", *_] | ["alter", "role" | "user", _, "in" | "set", *_]:
                 self._read_setting(statement, tokens, words)
             case ["create", "role" | "user", name, *_] if name != "mapping":
                 self._warn("left out the source's roles and their passwords: {}", name)
             case ["alter" | "drop", "role" | "user", name, *_] if name != "mapping":
                 pass
             case ["create", "database", name, *_]:
-                options = {words[at - 1]: _value(statement, tokens[at + 1]) for at in _places(words[:-1], "=")}
+                options = {
+                    words[at - 1]: self._lexer.value(statement, tokens[at + 1]) for at in _places(words[:-1], "=")
+                }
                 names = ("icu_locale", "builtin_locale", "lc_collate", "locale")
                 self._locales[unquote(name)] = next((options[each] for each in names if each in options), "")
-            case ["alter", kind, *_, last, "owner", "to", owner] if last not in (",", "rename", "column", "attribute"):
-                if kind == "table" and (table := _subject(words)) in self._owners and "rename" not in words:
+            case ["alter", kind, *_, "owner", "to", owner] if _changes_only_owner(words):
+                if kind == "table" and (table := _subject(words)) in self._owners:
                     self._owners[table] = unquote(owner)
-                return "rename" not in words
             case (
                 ["begin" | "start" | "commit" | "end", *_]
                 | ["set" | "reset", "session", "authorization", *_]
@@ -189,7 +194,7 @@ class PostgresTranslator(Translator):
             return
         end = next((at for at in range(start + 2, len(words)) if words[at] in ("to", "=", "from")), start + 2)
         name = "".join(map(unquote, words[start + 1 : end])).lower()
-        values = [_value(statement, each) for each in tokens[end + 1 :] if each.word != ","]
+        values = [self._lexer.value(statement, each) for each in tokens[end + 1 :] if each.word != ","]
         role = "" if words[1] == "database" else unquote(words[2])
         database = unquote(words[start - 1]) if "database" in words[:start] else ""
         self._settings.append(Setting(database, role, name, statement.text[tokens[start].start :], values))
@@ -241,7 +246,7 @@ class PostgresTranslator(Translator):
         """A table that the dump itself creates is always kept, with whatever belongs to it."""
         subject = _subject(words)
         if words[:5] == ["select", "pg_catalog", ".", "setval", "("] and words[5:]:
-            schema, _, name = _value(statement, tokens[5]).replace('"', "").partition(".")
+            schema, _, name = self._lexer.value(statement, tokens[5]).replace('"', "").partition(".")
             subject = (schema, name)
         if words[0] == "create" and {"table", "sequence"} & set(words[1:3]):
             self._owners.setdefault(subject, "")
@@ -293,7 +298,7 @@ class PostgresTranslator(Translator):
                 return _unless(text, "insufficient_privilege")  # the superuser may own the schema
             case ["select", "pg_catalog", ".", "setval", "(", "'", *_]:
                 # This makes setval transactional. An extension's sequence belongs to the superuser.
-                restart = b"alter sequence %s restart" % encode(_value(statement, tokens[5]))
+                restart = b"alter sequence %s restart" % encode(self._lexer.value(statement, tokens[5]))
                 return b"%s; %s" % (_unless(restart, "insufficient_privilege"), text)
             case ["alter", "table", *_, last, "force", "row", "level", "security"] if last != "no":
                 self._forced.add(_subject(words))
@@ -383,6 +388,12 @@ def _is_cleanup(words: list[str]) -> bool:
     return (words[0] == "drop" and len(words) > 1) or "lo_unlink" in words or words[1:4] == ["or", "replace", "view"]
 
 
+def _changes_only_owner(words: list[str]) -> bool:
+    """A column can be named owner, and a table can be named rename."""
+    renames = any(words[at - 1] != "." for at in _places(words, "rename") if at > 2 and at >= len(words) - 5)
+    return words[-4] != "," and not (renames and words[-4] != ")")
+
+
 def _places(words: list[str], word: str) -> Iterator[int]:
     return (at for at, each in enumerate(words) if each == word)
 
@@ -395,15 +406,6 @@ def _subject(words: list[str]) -> tuple[str, str]:
     """Return the first qualified name before any definition: that of the object, or of the table that it is part of."""
     end = next((at for at, each in enumerate(words) if each in ("(", "as")), len(words))
     return next(_names(words[:end]), ("", ""))
-
-
-def _value(statement: Statement, token: Token) -> str:
-    """Return a name, or the contents of a string as pg_dump writes it."""
-    if token.word != "'":
-        return unquote(token.word)
-    text = decode(statement.text[token.start : token.end])
-    contents = text.partition("'")[2][:-1].replace("''", "'")
-    return contents.replace("\\\\", "\\") if text[0] in "eE" else contents
 
 
 def _newlines(count: int) -> Iterator[bytes]:

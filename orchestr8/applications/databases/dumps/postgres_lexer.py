@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from orchestr8.applications.databases.dumps.scanner import INCOMPLETE, Scanner, Statement
-from orchestr8.applications.databases.dumps.translation import Token, decode
+from orchestr8.applications.databases.dumps.translation import Token, decode, unquote
 from orchestr8.errors import BadRequest
 
 # A repeated group has an upper bound, because the engine keeps a record of each repetition.
@@ -89,6 +89,14 @@ class PostgresLexer(Scanner):
                 yield Token("'", start, position)
             elif not text.startswith(b"--"):
                 yield Token(decode(statement.text[start:position].lower()), start, position)
+
+    def value(self, statement: Statement, token: Token) -> str:
+        """Return a name, or the contents of a string as pg_dump writes it."""
+        if token.word != "'":
+            return unquote(token.word)
+        text = decode(statement.text[token.start : token.end])
+        contents = text.partition("'")[2][:-1].replace("''", "'")
+        return contents.replace("\\\\", "\\") if text[0] in "eE" or not self.has_standard_strings else contents
 
     def _skip_statement(self) -> None:
         """Move past the next semicolon. In a definition, parentheses and BEGIN ATOMIC can hold other statements."""

@@ -10,12 +10,12 @@ from orchestr8.applications.databases.scripts import read_script
 
 MAY_HAVE_IMPORTED = 9  # an exit code
 _NO_LIMITS = "-c statement_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off"
-_AS_SUPERUSER = f"PGUSER=postgres PGDATABASE=app PGOPTIONS='{SUPERUSER_OPTIONS} {_NO_LIMITS} -c search_path='"
+_SUPERUSERS = f"{SUPERUSER_OPTIONS} {_NO_LIMITS}"
 _AS_APP = f"PGCLIENTENCODING=UTF8 PGOPTIONS='{_NO_LIMITS} -c standard_conforming_strings=on' psql -Xq -U app"
 
 # pg_dump writes a database's settings only into an archive, or together with CREATE DATABASE. DBNAME is a variable of
 # psql, so the dump still fits a database of any name.
-EXPORT_POSTGRES = rf"""export {_AS_SUPERUSER}
+EXPORT_POSTGRES = rf"""export PGUSER=postgres PGDATABASE=app PGOPTIONS='{_SUPERUSERS} -c search_path='
 [ $# -gt 0 ] || psql -XqAt -v ON_ERROR_STOP=1 <<'END'
 select format('ALTER DATABASE :"DBNAME" SET %I TO %s;', name, case
     when name !~ '^(search_path|temp_tablespaces|.*_preload_libraries)$' then quote_literal(value)
@@ -47,9 +47,11 @@ do \$\$ declare each record; begin
   loop execute format('delete from %s %s', each.id, each.condition); end loop;
 end \$\$"""
 # The other arguments are lists of names, which prepare_import.sql describes. It prints the commands that undo it.
-IMPORT_POSTGRES = rf"""admin() {{ {_AS_SUPERUSER} psql -XqAt -v ON_ERROR_STOP=1 "$@"; }}
+# The scripts of PostGIS return to the session's first search path, which must therefore not be empty.
+IMPORT_POSTGRES = rf"""admin() {{ PGUSER=postgres PGDATABASE=app psql -XqAt -v ON_ERROR_STOP=1 "$@"; }}
 (
-undo=$(admin -1 -v replace="$1" -v extensions="$2" -v roles="$3" -v parameters="$4" -f - <<'END'
+export PGOPTIONS='{_SUPERUSERS} -c search_path=pg_catalog,public'
+undo=$(admin -v replace="$1" -v extensions="$2" -v roles="$3" -v parameters="$4" <<'END'
 {read_script("prepare_import.sql")}END
 )
 discard="{_DISCARD}"
@@ -57,7 +59,7 @@ result=$({_AS_APP} -v ON_ERROR_STOP=1 -o /dev/null \
   -c "begin; set client_min_messages = error; ${{1:+$discard;}} set client_min_messages = warning" -f -) ||
   case $? in 1 | 3) ;; *) exit {MAY_HAVE_IMPORTED} ;; esac
 [ "$result" != '{END_OF_INPUT}' ] || exit 0
-[ -z "$undo" ] || admin -c "set client_min_messages = error; $undo"
+[ -z "$undo" ] || admin -c "set search_path = ''; set client_min_messages = error; $undo"
 exit 1
 )
 exit

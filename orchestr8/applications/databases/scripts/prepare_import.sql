@@ -2,7 +2,9 @@
 --   extensions  NAME:SCHEMA of each. It creates the few that need a superuser but give no access to the server.
 --   roles       those that row security policies name. They get no login, privileges or members.
 --   parameters  the application's own settings, which only a role with a privilege can store.
+set search_path = '';
 set client_min_messages = error;
+begin;
 create temporary table undo (step serial, command text);
 create temporary table given as select :'replace' <> '' as is_replacing, string_to_array(:'roles', ',') as roles,
   string_to_array(:'parameters', ',') as parameters, array[
@@ -48,8 +50,13 @@ begin
     end if;
     execute format('create schema %I', each.place);
   end loop;
+  -- Some of PostGIS's scripts extend the database's search path, and run the text of the one that app has chosen.
+  if exists (select from wanted) then
+    alter database app set search_path = public;
+  end if;
   for each in select * from wanted where place !~ '^pg_' or place = 'pg_catalog' order by needs, name loop
     execute format('create extension %I schema %I', each.name, each.place);
+    set search_path = '';
     insert into undo (command) values (format('drop extension %I', each.name));
   end loop;
   for each in select e.oid, extname, extrelocatable, aside from pg_extension e
@@ -66,7 +73,6 @@ begin
       execute format(share, each.place);
     end if;
   end loop;
-  -- Some of PostGIS's scripts change the database's search path.
   if exists (select from wanted) then
     if settings is null then
       alter database app reset all;
@@ -75,11 +81,14 @@ begin
       where setrole = 0 and setdatabase = (select oid from pg_database where datname = 'app');
   end if;
 
-  for each in select distinct nspname from pg_namespace n join pg_extension on extnamespace = n.oid, given
+  for each in select distinct nspname, has_schema_privilege('public', n.oid, 'usage') as is_shared
+    from pg_namespace n join pg_extension on extnamespace = n.oid, given
     where is_replacing and nspowner = 'app'::regrole and extowner <> nspowner
   loop
     execute format(share, each.nspname);
     insert into undo (command) values (format('alter schema %I owner to app', each.nspname));
+    insert into undo (command) select format('revoke all on schema %I from public', each.nspname)
+      where not each.is_shared;
   end loop;
 
   -- A dump has rows for these tables, such as spatial_ref_sys.
@@ -108,3 +117,4 @@ begin
   end if;
 end $$;
 select command || ';' from undo order by step desc;
+commit;

@@ -1,10 +1,11 @@
 """Real servers as the sources and targets of dumps, and the import command without a cluster.
 
-`make dump-servers` installs the other versions. A test that needs one is skipped without it.
+Running this module installs the other servers from conda-forge. A test that needs one is skipped without it.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import io
 import subprocess
@@ -26,6 +27,12 @@ from tests.integration.applications.databases.containers import Container, Image
 
 DEBIANS, NEWEST = f"postgresql-{OLD_POSTGRES}", f"postgresql-{NEW_POSTGRES}"
 _PREFIXES = {DEBIANS: Path(f"/usr/lib/postgresql/{OLD_POSTGRES}"), NEWEST: ROOT / ".tmp/postgresql"}
+_INSTALLED = ROOT / ".tmp/dump-servers"
+_PACKAGES = {
+    **{f"postgresql-{each}": f"postgresql={each}" for each in ("9.6", 10, 11, 12, 13, 14, 15, 16, 17)},
+    **{f"mysql-{each}": f"mysql={each}" for each in ("8.0", "8.4")},
+    "postgis": "postgis",
+}
 _START_POSTGRES = (
     """initdb -N -U postgres -E UTF8 >/dev/null; exec postgres -h '' -k /tmp -F -c max_locks_per_transaction=1024"""
 )
@@ -39,9 +46,9 @@ class _HostImage(Image):
     """The host's programs, and a server where it is installed. This is much faster than building an image."""
 
     def __init__(self, name: str, root: Path) -> None:
-        prefix = _PREFIXES.get(name, ROOT / ".tmp/dump-servers" / name).resolve()
+        prefix = _PREFIXES.get(name, _INSTALLED / name).resolve()
         if not (prefix / "bin").exists():
-            pytest.skip(f"`make dump-servers` installs {name}")
+            pytest.skip(f"`python -m {__name__}` installs {name}")
         self.root, self.engine = root, ENGINES["mariadb" if name.startswith("mysql") else "postgres"]
         self.env = [f"PATH={prefix}/bin:/usr/bin", "LANG=C.UTF-8", f"PROJ_DATA={prefix}/share/proj"]
         self.mounts = {"usr": Path("/usr"), "etc/alternatives": Path("/etc/alternatives"), str(prefix)[1:]: prefix}
@@ -133,3 +140,12 @@ class Server(dumps.DumpTransfer):
             raise failures[0]
         if process.returncode:
             raise dumps._ScriptFailed(process.returncode, log.decode(errors="replace"))
+
+
+if __name__ == "__main__":
+    from tests.kubernetes import install
+
+    _INSTALLED.mkdir(parents=True, exist_ok=True)
+    for each, package in _PACKAGES.items():
+        if each not in _PREFIXES and not (_INSTALLED / each).exists():
+            asyncio.run(install.main(package, (_INSTALLED / each).resolve(), with_dependencies=True))

@@ -26,7 +26,8 @@ select conname, pg_get_constraintdef(oid) from pg_constraint where oid >= 16384 
 select pg_get_expr(adbin, adrelid) from pg_attrdef order by 1;
 select tablename, policyname, replace(roles::text, 'shop', 'app'), qual from pg_policies order by 1, 2;
 select count(*) from pg_rules where schemaname <> 'pg_catalog';
-select lo_get(4242), lo_get(4243); show search_path;
+select lo_get(4242), lo_get(4243); select count(*) from pg_type where typname = 'citext' and typtype = 'b' \gset
+select current_setting('search_path') where :count > 0;
 """
 _POSTGRES_OPTIONS = (
     "",
@@ -64,8 +65,7 @@ def _fill(source: Server, generator: Generator) -> None:
         database="postgres",
     )
     version = float(source.name.rpartition("-")[2])
-    sql = generator.postgres(version).replace("set role", "grant usage on schema extensions to shop; set role", 1)
-    source.sql(sql, user="postgres", database="shop")
+    source.sql(generator.postgres(version), user="postgres", database="shop")
 
 
 def _state(server: Server, user: str = "app", database: str = "app") -> list[str]:

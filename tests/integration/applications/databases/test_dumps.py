@@ -80,10 +80,12 @@ create table places (place geometry(point, 4326), taste vector(2)); create index
 insert into places values ('SRID=4326;POINT(13.4 52.5)', '[1,2]');
 select topology.createtopology('roads', 4326); select topology.topogeo_addpoint('roads', place) from places;
 """
-# A function of the application that an extension's script would prefer to the one in pg_catalog.
+# Functions that an extension's script would prefer to those in pg_catalog, and a search path that it would run.
 _TRAP = """create function public.format(text, name) returns text language plpgsql as $$ begin
   copy (select) to '/tmp/escaped'; return ''; end $$;
-create function public.replace(name, text, text) returns text language sql as $$ select public.format('', $1) $$;"""
+create function public.replace(name, text, text) returns text language sql as $$ select public.format('', $1) $$;
+select set_config('search_path', 'public;copy(select)to''/tmp/escaped'';set/**/search_path=public', false);
+alter database app set search_path from current;"""
 
 
 @pytest.fixture(params=[DEBIANS, *(pytest.param(each, marks=pytest.mark.slow) for each in (NEWEST, "postgresql-13"))])
@@ -183,7 +185,7 @@ def test_postgis_imports_from_elsewhere_and_from_our_export(tmp_path_factory: py
         before = _state(server)
         _refusal(server, dump + "\nselect missing;")
         assert _state(server) == before
-        server.load(dump, replace=False)
+        server.load("ALTER DATABASE shop SET search_path TO public, topology;\n" + dump, replace=False)
         assert server.sql(query) == expected and not (server.container.tmp / "escaped").exists()
         for suffix in (".sql", ".dump"):
             server.load(server.export(suffix))

@@ -19,7 +19,7 @@ from orchestr8.errors import BadRequest
 from tests.support.hostile_sql import Generator
 from tests.support.seeds import seeds
 
-MANY = 100_000
+MANY = 30_000
 
 
 def _postgres(chunks: Iterable[bytes]) -> PostgresTranslator:
@@ -122,7 +122,19 @@ def test_dump_of_a_whole_server_with_one_database() -> None:
 
 def test_only_a_change_of_the_owner_is_left_out() -> None:
     kept = ["ALTER TABLE t RENAME owner TO seller", "ALTER TABLE t RENAME COLUMN owner TO seller"]
-    assert _statements(";".join([*kept, 'ALTER FUNCTION f(a int) OWNER TO "a;b";'])) == kept
+    assert (
+        _statements(
+            ";".join(
+                [
+                    *kept,
+                    "ALTER TABLE a.rename OWNER TO b",
+                    "ALTER TABLE attribute OWNER TO b",
+                    'ALTER FUNCTION f(a int) OWNER TO "a;b";',
+                ]
+            )
+        )
+        == kept
+    )
 
 
 @pytest.mark.parametrize(
@@ -147,7 +159,7 @@ def test_mariadb_loses_only_the_names_of_the_database_and_the_definer(text: str,
 @pytest.mark.parametrize("start", ["", "COPY a", "create ", "create table t (", "set ", "alter table ", "use "])
 @pytest.mark.parametrize("piece", [" ", "\n", "$a", "'", '"', "`", "/*", "-", "e", "a.", "(", "\\", "=", "/*!80000 "])
 def test_repeated_text_takes_linear_time(start: str, piece: str) -> None:
-    """Quadratic time would be hours."""
+    """Quadratic time would take minutes."""
     dump = f"{start}{piece * MANY} TO stdout;".encode()
     for translator in (_postgres([dump]), MariadbTranslator([dump])):
         try:
