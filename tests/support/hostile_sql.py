@@ -135,7 +135,7 @@ class Generator:
             return "'" + (text.replace("\\", "\\\\") if has_escapes else text) + "'"
 
         lines = [
-            f"""create table shop (shop int, note text); insert into shop values (1, 'Grün'), (2, 'gruen ');
+            f"""create table shop (shop int, note text); insert into shop values (1, '{"Grün" if "grün" in self._fragments else "Grun"}'), (2, 'gruen ');
             create table log (entry text);
             create table large (a longblob); insert into large values (repeat(x'00275c0a', {250_000 * self._scale}));
             create event tidy on schedule every 1 day starts '2037-01-01' do delete from shop.log;

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 import os
 import select
@@ -49,6 +50,25 @@ def test_postgres_dumps_round_trip_and_an_import_can_be_undone(cluster: Cluster,
     assert here.shell("-Atc", "select count(distinct a) from t") == str(_ROWS)
     here.run(*undo.split(), "--yes")
     assert here.shell("-Atc", "select count(*) from t") == "0"
+
+
+def test_postgres_imports_a_directory_and_names_what_it_leaves_out(
+    cluster: Cluster, space: Space, tmp_path: Path
+) -> None:
+    here = create(cluster, space, _POSTGRES)
+    (tmp_path / "hosted.sql").write_text(
+        """ALTER DATABASE shop SET log_statement TO 'all'; CREATE SCHEMA extensions;
+        CREATE EXTENSION citext WITH SCHEMA extensions; CREATE TABLE public.t AS SELECT 'A'::extensions.citext AS a;
+        CREATE EVENT TRIGGER watch ON ddl_command_end EXECUTE FUNCTION _heroku.watch(); CREATE LANGUAGE unknown;"""
+    )
+    printed = here.run("database", "import", "db", str(tmp_path / "hosted.sql"), "--skip", "create language")
+    assert "event trigger watch" in printed and "log_statement" in printed and "CREATE LANGUAGE unknown" in printed
+    script = "cd /tmp; pg_dump -U app -Fd -f dump; tar -c dump | base64"
+    archive = base64.b64decode(here.run("exec", "deploy/db", "--", "sh", "-ec", script))
+    subprocess.run(["tar", "-xC", tmp_path], input=archive, check=True)
+    here.shell("-c", "truncate t; alter database app reset all")
+    here.run("database", "import", "db", str(tmp_path / "dump"), "--replace", "--yes")
+    assert here.shell("-Atc", "select count(*) from t where a = 'a'") == "1"
 
 
 def test_mariadb_dumps_round_trip(cluster: Cluster, space: Space, tmp_path: Path) -> None:

@@ -59,6 +59,11 @@ begin
     set search_path = '';
     insert into undo (command) values (format('drop extension %I', each.name));
   end loop;
+  -- PostGIS forbids a move, because it would change the schema's name. This one does not.
+  create temporary table requirements as select objid, refobjid from pg_depend join pg_extension e on e.oid = objid
+    where classid = e.tableoid and refclassid = classid and deptype = 'n' and extname in (select name from wanted);
+  update pg_depend set deptype = 'a'
+    where classid = 'pg_extension'::regclass and refclassid = classid and (objid, refobjid) in (table requirements);
   for each in select e.oid, extname, extrelocatable, aside from pg_extension e
     join pg_namespace n on n.oid = extnamespace join places on place = nspname where id is not null order by e.oid desc
   loop
@@ -66,6 +71,8 @@ begin
     execute format('alter extension %I set schema %I', each.extname, each.aside);
     update pg_extension set extrelocatable = each.extrelocatable where oid = each.oid;
   end loop;
+  update pg_depend set deptype = 'n'
+    where classid = 'pg_extension'::regclass and refclassid = classid and (objid, refobjid) in (table requirements);
   for each in select * from places loop
     if each.id is not null then
       execute format('drop schema %I; alter schema %I rename to %1$I', each.place, each.aside);

@@ -193,7 +193,7 @@ def test_every_format_into_mariadb(name: str, mariadb: Server, tmp_path_factory:
         text = b"\xef\xbb\xbf" + _dump(source, "").read_bytes().replace(b"\n", b"\r\n")
         _check(source, mariadb, text, expected, "CRLF")
         _fill(source, Generator(FIRST_SEED, is_narrow=True))
-        for charset in ("sjis", "gbk"):
+        for charset in ("cp932", "gbk"):
             options = f"--default-character-set={charset} --hex-blob"
             _check(source, mariadb, _dump(source, options), _expected(source), options)
 
