@@ -90,7 +90,7 @@ class PostgresTranslator(Translator):
                 line = lexer.line
                 yield from _run(text)
             if _COPY.match(statement.code):
-                if text:
+                if text == statement.text:  # otherwise psql would take the rows for commands
                     yield b"\n"
                     yield from lexer.rows()
                     line = lexer.line
@@ -214,6 +214,9 @@ class PostgresTranslator(Translator):
             case ["create", "publication", name, "for", "all" | "tables", *_]:
                 self._absent_publications.add(name)
                 self._warn(_LEFT_OUT, f"publication {name}")
+            case ["create" | "alter", "publication", name, *_] if unquote(name).startswith(providers.PUBLICATIONS):
+                self._absent_publications.add(name)
+                self._warn(_LEFT_OUT, f"publication {name}")
             case ["alter", "publication", name, "add", "tables", "in", "schema", *_]:
                 self._warn(_LEFT_OUT, f"the schemas of publication {name}")
             case ["alter", "publication", name, *_] | ["comment", "on", "publication", name, *_]:
@@ -291,7 +294,12 @@ class PostgresTranslator(Translator):
                 changes = [] if name == "if" else [(tokens[2].start, tokens[2].start, b"IF NOT EXISTS ")]
                 if rest[-2:-1] == ["authorization"] and len(rest) in (2, 5):
                     changes.append((tokens[-2].start, tokens[-1].end, b""))
+                schema = next((tokens[at + 1] for at in _places(words[:-1], "schema") if at > 2), None)
+                if schema and not unquote(schema.word).startswith("pg_"):  # a provider's dump can rely on its schema
+                    changes.append((0, 0, b"CREATE SCHEMA IF NOT EXISTS %s; " % text[schema.start : schema.end]))
                 return replace_spans(text, changes)
+            case ["alter", "table", *_, "disable" | "enable", "trigger", "all"]:
+                return text[: tokens[-1].start] + b"USER"  # only a superuser can turn off foreign keys
             case ["create", "table", *_] if (schema := _subject(words)[0]) in providers.SCHEMAS:
                 return b"create schema if not exists %s; %s" % (encode(schema), text)
             case ["comment", "on", "schema", *_]:
@@ -383,9 +391,10 @@ class PostgresTranslator(Translator):
 
 def _is_cleanup(words: list[str]) -> bool:
     """pg_dump replaces a view with a placeholder to break a cycle."""
-    if words[0] == "alter":
-        return "drop" in words
-    return (words[0] == "drop" and len(words) > 1) or "lo_unlink" in words or words[1:4] == ["or", "replace", "view"]
+    match words:
+        case ["drop", _, *_] | ["create", "or", "replace", "view", *_] | ["select", _, ".", "lo_unlink", *_]:
+            return True
+    return words[0] == "alter" and "drop" in words
 
 
 def _changes_only_owner(words: list[str]) -> bool:

@@ -39,6 +39,7 @@ EXTENSIONS: dict[str, tuple[str, ...]] = {
     "pgstattuple": (),
 }
 SCHEMAS = ("_heroku",)
+PUBLICATIONS = ("supabase_realtime",)  # how their names begin
 # Supabase's function for streaming changes sets a parameter that needs a superuser.
 FUNCTIONS = (("realtime", "list_changes"),)
 # A webhook of Supabase calls pg_net, and would fail every write to its table.

@@ -8,8 +8,8 @@ begin;
 create temporary table undo (step serial, command text);
 create temporary table given as select :'replace' <> '' as is_replacing, string_to_array(:'roles', ',') as roles,
   string_to_array(:'parameters', ',') as parameters, array[
-    'address_standardizer', 'address_standardizer_data_us', 'earthdistance', 'pg_stat_statements', 'postgis',
-    'postgis_raster', 'postgis_sfcgal', 'postgis_tiger_geocoder', 'postgis_topology', 'vector'
+    'address_standardizer', 'address_standardizer_data_us', 'earthdistance', 'moddatetime', 'pg_stat_statements',
+    'postgis', 'postgis_raster', 'postgis_sfcgal', 'postgis_tiger_geocoder', 'postgis_topology', 'vector'
   ] as harmless;
 create temporary table listed as select split_part(item, ':', 1) as name, split_part(item, ':', 2) as place
   from unnest(string_to_array(:'extensions', ',')) item;

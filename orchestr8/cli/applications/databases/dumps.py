@@ -116,7 +116,7 @@ class DumpTransfer:
             return f"if you trust it: {self._admin_command(f'create extension {quote_name(name[1])}')}"
         if re.search(r"is not available|could not open extension control file", error):
             return "create the database with an --image that has this extension" + (f"; or {skip}" if skip else "")
-        return skip if title.lower().startswith(("alter ", "comment ", "create ", "security ", "set ")) else ""
+        return skip if re.match(r"(?i)(alter|comment|create(?! table)|security|set) ", title) else ""
 
     def _take_restore_point(self, *, must_ask: bool) -> str:
         """Return the command that goes back to the point, or "" if the volume has no snapshots."""

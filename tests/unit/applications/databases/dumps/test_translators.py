@@ -120,6 +120,16 @@ def test_dump_of_a_whole_server_with_one_database() -> None:
     assert _statements(dump) == ["SET lock_timeout = 0", "CREATE TABLE public.t ()"]
 
 
+def test_dump_of_supabases_command_line() -> None:
+    dump = """CREATE EXTENSION IF NOT EXISTS "citext" WITH SCHEMA "extensions"; ALTER TABLE a.t DISABLE TRIGGER ALL;
+    ALTER PUBLICATION "supabase_realtime" ADD TABLE ONLY "public"."t";"""
+    assert _statements(dump)[:2] == [
+        'CREATE SCHEMA IF NOT EXISTS "extensions"; CREATE EXTENSION IF NOT EXISTS "citext" WITH SCHEMA "extensions"',
+        "ALTER TABLE a.t DISABLE TRIGGER USER",
+    ]
+    assert not any("PUBLICATION" in each for each in _statements(dump))
+
+
 def test_only_a_change_of_the_owner_is_left_out() -> None:
     kept = ["ALTER TABLE t RENAME owner TO seller", "ALTER TABLE t RENAME COLUMN owner TO seller"]
     assert (
