@@ -51,6 +51,7 @@ if [ ! -d "$PGDATA" ]; then
   rm -rf /data/new /data/wal
   initdb -D /data/new -U postgres -E UTF8 --auth-local=trust --auth-host=scram-sha-256
   echo 'host all all all scram-sha-256' >>/data/new/pg_hba.conf
+  echo 'max_locks_per_transaction = 512 # an import locks every table' >>/data/new/postgresql.conf
   printf '%s\n' 'create role app login createdb' 'create database app owner app' |
     sql -D /data/new -c exit_on_error=on template1
   mv /data/new "$PGDATA"

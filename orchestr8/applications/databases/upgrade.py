@@ -84,7 +84,7 @@ _NEW_SERVER = rf"""{_HELPERS}{RESTORE_DATABASE}cd /tmp
 fail() {{ echo "$1" >&2; exit 1; }}
 start_with_roles() {{
   for file in postgresql.conf postgresql.auto.conf; do
-    sed -En '/^ *(shared_preload_libraries|[a-z0-9_]+\.)/p' "$2/$file" >>"$1/$file"
+    sed -En '/^ *(shared_preload_libraries|max_locks_per_transaction|[a-z0-9_]+\.)/p' "$2/$file" >>"$1/$file"
   done
   chmod 700 "$1"
   pg_ctl start -s -w -D "$1" -l /tmp/server.log -o "-h '' -k /tmp -c fsync=off -c wal_level=minimal -c autovacuum=off \
