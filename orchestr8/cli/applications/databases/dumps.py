@@ -87,7 +87,8 @@ class DumpTransfer:
             if isinstance(error, _ScriptFailed) and error.status >= scripts.MAY_HAVE_IMPORTED:  # or killed
                 raise Failure(f"the import was interrupted, and may have changed data: {error}", undo) from error
             hint = self._advise(str(error), translator.titles if translator else {})
-            raise Failure(f"cannot import {path}, so nothing was changed: {error}", hint) from error
+            message = f"cannot import {path}, so nothing was changed: {error}"
+            raise Failure(sanitized(message), sanitized(hint)) from error
         warnings = translator.warnings()
         if refused := re.findall(rf"WARNING: +{REFUSED_SETTING}([\w.]+)", log.decode(errors="replace")):
             warnings.append(

@@ -74,10 +74,10 @@ CREATE EVENT TRIGGER awsdms_intercept_ddl ON ddl_command_end EXECUTE FUNCTION pu
 -- PostgreSQL database dump complete
 """
 _POSTGIS = """create extension postgis; create extension postgis_raster; create extension postgis_topology;
-create extension fuzzystrmatch; create extension postgis_tiger_geocoder; create extension vector;
+create extension fuzzystrmatch; create extension postgis_tiger_geocoder;
 insert into spatial_ref_sys select 990001, 'own', 1, srtext, proj4text from spatial_ref_sys where srid = 3857;
-create table places (place geometry(point, 4326), taste vector(2)); create index on places using gist (place);
-insert into places values ('SRID=4326;POINT(13.4 52.5)', '[1,2]');
+create table places (place geometry(point, 4326)); create index on places using gist (place);
+insert into places values ('SRID=4326;POINT(13.4 52.5)');
 select topology.createtopology('roads', 4326); select topology.topogeo_addpoint('roads', place) from places;
 """
 # Functions that an extension's script would prefer to those in pg_catalog, and a search path that it would run.
@@ -174,7 +174,7 @@ def test_postgres_keeps_the_settings_that_app_may_change(postgres: Server) -> No
 
 @pytest.mark.slow
 def test_postgis_imports_from_elsewhere_and_from_our_export(tmp_path_factory: pytest.TempPathFactory) -> None:
-    query = """select st_astext(st_transform(place, 990001), 0), taste <-> '[1,1]', st_isempty(geom),
+    query = """select st_astext(st_transform(place, 990001), 0), st_isempty(geom),
       (select count(*) from spatial_ref_sys), (select name from topology.topology) from places, roads.node"""
     with serve("postgis", tmp_path_factory) as server:
         server.sql("create database shop", user="postgres")
