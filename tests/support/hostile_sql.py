@@ -101,7 +101,8 @@ class Generator:
             lines.append(
                 f"""create schema {schema};
                 create table {name} (id serial primary key, {column} text default {literal()}, b bytea, j jsonb,
-                  a text[], m mood, at timestamptz default '2020-03-04 05:06:07.8+09', check ({column} <> {literal()} || '!'));
+                  a text[], m mood, at timestamptz default '2020-03-04 05:06:07.8+09',
+                  check ({column} <> {literal()} || '!'));
                 comment on table {name} is {literal()}; create index on {name} (id) where {column} > {literal()};
                 create function f{number}() returns text language plpgsql as $generated$ begin -- it's; $$
                   return {literal()}; /* ; /* nested */ ' */ end $generated$;
@@ -134,8 +135,9 @@ class Generator:
             text = self.text().replace("'", "''")
             return "'" + (text.replace("\\", "\\\\") if has_escapes else text) + "'"
 
+        green = "Grün" if "grün" in self._fragments else "Grun"
         lines = [
-            f"""create table shop (shop int, note text); insert into shop values (1, '{"Grün" if "grün" in self._fragments else "Grun"}'), (2, 'gruen ');
+            f"""create table shop (shop int, note text); insert into shop values (1, '{green}'), (2, 'gruen ');
             create table log (entry text);
             create table large (a longblob); insert into large values (repeat(x'00275c0a', {250_000 * self._scale}));
             create event tidy on schedule every 1 day starts '2037-01-01' do delete from shop.log;

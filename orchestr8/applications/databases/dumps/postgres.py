@@ -1,12 +1,7 @@
-"""Translate a PostgreSQL dump.
-
-A dump is untrusted, and psql's backslash commands can run programs or reconnect as the superuser. psql therefore gets
-each statement as a hexadecimal constant, so that even a statement that is split wrongly reaches only the server.
-"""
+"""Translate a PostgreSQL dump."""
 
 from __future__ import annotations
 
-import binascii
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -24,6 +19,14 @@ from orchestr8.applications.databases.dumps.postgres_settings import (
     quote_name,
     sorts_alike,
 )
+from orchestr8.applications.databases.dumps.postgres_words import (
+    changes_only_owner,
+    indexes_of,
+    is_cleanup,
+    qualified_names,
+    subject_of,
+)
+from orchestr8.applications.databases.dumps.psql_input import as_constant, ignoring, newlines
 from orchestr8.applications.databases.dumps.scanner import Statement
 from orchestr8.applications.databases.dumps.translation import (
     END_OF_INPUT,
@@ -39,7 +42,7 @@ from orchestr8.errors import BadRequest
 
 REFUSED_SETTING = "orchestr8 could not set "  # the start of a warning from the server
 _LARGEST_BYTES = 500 * limits.MIB  # twice as many digits must fit in the server's limit of 1 GiB
-_PIECE_BYTES, _HEAD_TOKENS, _MOST_TOKENS, _MOST_PREPARED = 256 * limits.KIB, 12, 2_000, 200
+_HEAD_TOKENS, _MOST_TOKENS, _MOST_PREPARED = 12, 2_000, 200
 _PLAIN_DEFINITION = re.compile(rb"CREATE (?:TABLE|VIEW|INDEX|SEQUENCE) |COPY ")  # only its name matters
 _INSERT = re.compile(rb'(?i)INSERT\s+INTO\s+"?(\w*)')
 _CONNECT = re.compile(rb"""\\c(?:onnect)? +(?:-reuse-previous=on +)?(?:"dbname='(.*)'"\s*$|("[^"]*"|\S+))""")
@@ -86,9 +89,9 @@ class PostgresTranslator(Translator):
                 raise BadRequest(f"the statement at line {statement.line} exceeds 500 MiB: dump without --inserts")
             text = self._translate_statement(statement)
             if text:
-                yield from _newlines(lexer.line - line)
+                yield from newlines(lexer.line - line)
                 line = lexer.line
-                yield from _run(text)
+                yield from as_constant(text)
             if _COPY.match(statement.code):
                 if text == statement.text:  # otherwise psql would take the rows for commands
                     yield b"\n"
@@ -96,9 +99,9 @@ class PostgresTranslator(Translator):
                     line = lexer.line
                 else:
                     self._discard_rows(statement)
-        yield from _newlines(lexer.line - line)
+        yield from newlines(lexer.line - line)
         for text in self._final_statements():
-            yield from _run(text)
+            yield from as_constant(text)
         yield f"commit;\n\\echo {END_OF_INPUT}\n".encode()
 
     def _tokenize(self, statement: Statement) -> Iterator[Token]:
@@ -125,9 +128,9 @@ class PostgresTranslator(Translator):
             return b""
         if words[0] in ("set", "reset") or words[:4] == ["select", "pg_catalog", ".", "set_config"]:
             return statement.text
-        if self._is_cleaning and self._lexer.has_header and _is_cleanup(words):
+        if self._is_cleaning and self._lexer.has_header and is_cleanup(words):
             is_superusers = words[1] in ("event", "extension", "schema", "subscription")
-            return b"" if is_superusers else _unless(statement.text, _MISSING)
+            return b"" if is_superusers else ignoring(statement.text, _MISSING)
         self._begin_objects()
         if self._is_left_out(statement, tokens, words):
             return b""
@@ -165,12 +168,12 @@ class PostgresTranslator(Translator):
                 pass
             case ["create", "database", name, *_]:
                 options = {
-                    words[at - 1]: self._lexer.value(statement, tokens[at + 1]) for at in _places(words[:-1], "=")
+                    words[at - 1]: self._lexer.value(statement, tokens[at + 1]) for at in indexes_of(words[:-1], "=")
                 }
                 names = ("icu_locale", "builtin_locale", "lc_collate", "locale")
                 self._locales[unquote(name)] = next((options[each] for each in names if each in options), "")
-            case ["alter", kind, *_, "owner", "to", owner] if _changes_only_owner(words):
-                if kind == "table" and (table := _subject(words)) in self._owners:
+            case ["alter", kind, *_, "owner", "to", owner] if changes_only_owner(words):
+                if kind == "table" and (table := subject_of(words)) in self._owners:
                     self._owners[table] = unquote(owner)
             case (
                 ["begin" | "start" | "commit" | "end", *_]
@@ -190,7 +193,7 @@ class PostgresTranslator(Translator):
     def _read_setting(self, statement: Statement, tokens: list[Token], words: list[str]) -> None:
         if words[1] == "database" and words[-3:-1] == ["owner", "to"]:
             self._database_owners.add(unquote(words[-1]))
-        if (start := next(_places(words[:-2], "set"), None)) is None or words[start + 1] == "tablespace":
+        if (start := next(indexes_of(words[:-2], "set"), None)) is None or words[start + 1] == "tablespace":
             return
         end = next((at for at in range(start + 2, len(words)) if words[at] in ("to", "=", "from")), start + 2)
         name = "".join(map(unquote, words[start + 1 : end])).lower()
@@ -240,14 +243,14 @@ class PostgresTranslator(Translator):
             self._absent_schemas |= dict.fromkeys(providers.EXTENSIONS[name], name)
             self._warn(_LEFT_OUT, f"extension {name}")
             return False
-        schema = next((unquote(words[at + 1]) for at in _places(words[:-1], "schema")), "public")
+        schema = next((unquote(words[at + 1]) for at in indexes_of(words[:-1], "schema")), "public")
         if _SCHEMA_TO_PREPARE.fullmatch(name) and _SCHEMA_TO_PREPARE.fullmatch(schema):
             self._extensions[name] = schema
         return True
 
     def _is_providers(self, statement: Statement, tokens: list[Token], words: list[str]) -> bool:
         """A table that the dump itself creates is always kept, with whatever belongs to it."""
-        subject = _subject(words)
+        subject = subject_of(words)
         if words[:5] == ["select", "pg_catalog", ".", "setval", "("] and words[5:]:
             schema, _, name = self._lexer.value(statement, tokens[5]).replace('"', "").partition(".")
             subject = (schema, name)
@@ -256,7 +259,11 @@ class PostgresTranslator(Translator):
         if subject in providers.FUNCTIONS:
             self._warn(_LEFT_OUT, f"function {'.'.join(subject)}")
             return True
-        if "net" in self._absent_schemas and "trigger" in words[1:4] and providers.WEBHOOK_FUNCTION in _names(words):
+        if (
+            "net" in self._absent_schemas
+            and "trigger" in words[1:4]
+            and providers.WEBHOOK_FUNCTION in qualified_names(words)
+        ):
             self._warn("left out webhooks, which need the extension pg_net: {}", self._title(statement))
             return True
         if subject[0] in self._absent_schemas and subject not in self._owners:
@@ -278,7 +285,7 @@ class PostgresTranslator(Translator):
         for count, _ in enumerate(self._lexer.rows()):
             if count and is_wanted:
                 words = [each.word for each in islice(self._tokenize(statement), _MOST_TOKENS)]
-                raise self._holds_data(statement, _subject(words))
+                raise self._holds_data(statement, subject_of(words))
 
     def _holds_data(self, statement: Statement, table: tuple[str, str]) -> BadRequest:
         owner = self._absent_schemas.get(table[0]) or "of the provider"
@@ -294,37 +301,37 @@ class PostgresTranslator(Translator):
                 changes = [] if name == "if" else [(tokens[2].start, tokens[2].start, b"IF NOT EXISTS ")]
                 if rest[-2:-1] == ["authorization"] and len(rest) in (2, 5):
                     changes.append((tokens[-2].start, tokens[-1].end, b""))
-                schema = next((tokens[at + 1] for at in _places(words[:-1], "schema") if at > 2), None)
+                schema = next((tokens[at + 1] for at in indexes_of(words[:-1], "schema") if at > 2), None)
                 if schema and not unquote(schema.word).startswith("pg_"):  # a provider's dump can rely on its schema
                     changes.append((0, 0, b"CREATE SCHEMA IF NOT EXISTS %s; " % text[schema.start : schema.end]))
                 return replace_spans(text, changes)
             case ["alter", "table", *_, "disable" | "enable", "trigger", "all"]:
                 return text[: tokens[-1].start] + b"USER"  # only a superuser can turn off foreign keys
-            case ["create", "table", *_] if (schema := _subject(words)[0]) in providers.SCHEMAS:
+            case ["create", "table", *_] if (schema := subject_of(words)[0]) in providers.SCHEMAS:
                 return b"create schema if not exists %s; %s" % (encode(schema), text)
             case ["comment", "on", "schema", *_]:
-                return _unless(text, "insufficient_privilege")  # the superuser may own the schema
+                return ignoring(text, "insufficient_privilege")  # the superuser may own the schema
             case ["select", "pg_catalog", ".", "setval", "(", "'", *_]:
                 # This makes setval transactional. An extension's sequence belongs to the superuser.
                 restart = b"alter sequence %s restart" % encode(self._lexer.value(statement, tokens[5]))
-                return b"%s; %s" % (_unless(restart, "insufficient_privilege"), text)
+                return b"%s; %s" % (ignoring(restart, "insufficient_privilege"), text)
             case ["alter", "table", *_, last, "force", "row", "level", "security"] if last != "no":
-                self._forced.add(_subject(words))
+                self._forced.add(subject_of(words))
             case ["create", "policy", *_]:
                 return self._adapt_policy(statement, tokens, words)
             case ["create", "function" | "procedure", *_] | ["create", "or", "replace", "function" | "procedure", *_]:
-                for at in _places(words[:-1], "set"):
+                for at in indexes_of(words[:-1], "set"):
                     self._prepare_parameter(unquote(words[at + 1]).lower())
         return text
 
     def _adapt_policy(self, statement: Statement, tokens: list[Token], words: list[str]) -> bytes:
         """Give the policies of a table's owner to app, and have the script create the other roles."""
         table, end = (
-            _subject(words),
+            subject_of(words),
             next((at for at, each in enumerate(words) if each in ("using", "with")), len(words)),
         )
         changes = []
-        for token in tokens[next(_places(words[:end], "to"), end) + 1 : end : 2]:
+        for token in tokens[next(indexes_of(words[:end], "to"), end) + 1 : end : 2]:
             role = unquote(token.word)
             if role == self._owners.get(table):
                 changes.append((token.start, token.end, b"app"))
@@ -369,7 +376,7 @@ class PostgresTranslator(Translator):
                 continue
             if setting.name == "search_path":
                 path, is_path_known = setting.values, True
-            yield _unless(
+            yield ignoring(
                 b"alter database app " + setting.clause,
                 "insufficient_privilege or undefined_object or invalid_parameter_value or invalid_name",
                 f"set local client_min_messages = warning; raise warning '{REFUSED_SETTING}%', "
@@ -387,53 +394,3 @@ class PostgresTranslator(Translator):
                 "that, run `alter database app set search_path to {}`",
                 ", ".join(map(quote_name, sorted(used)[:_MOST_PREPARED])),
             )
-
-
-def _is_cleanup(words: list[str]) -> bool:
-    """pg_dump replaces a view with a placeholder to break a cycle."""
-    match words:
-        case ["drop", _, *_] | ["create", "or", "replace", "view", *_] | ["select", _, ".", "lo_unlink", *_]:
-            return True
-    return words[0] == "alter" and "drop" in words
-
-
-def _changes_only_owner(words: list[str]) -> bool:
-    """A column can be named owner, and a table can be named rename."""
-    renames = any(words[at - 1] != "." for at in _places(words, "rename") if at > 2 and at >= len(words) - 5)
-    return words[-4] != "," and not (renames and words[-4] != ")")
-
-
-def _places(words: list[str], word: str) -> Iterator[int]:
-    return (at for at, each in enumerate(words) if each == word)
-
-
-def _names(words: list[str]) -> Iterator[tuple[str, str]]:
-    return ((unquote(words[at - 1]), unquote(words[at + 1])) for at in _places(words[:-1], "."))
-
-
-def _subject(words: list[str]) -> tuple[str, str]:
-    """Return the first qualified name before any definition: that of the object, or of the table that it is part of."""
-    end = next((at for at, each in enumerate(words) if each in ("(", "as")), len(words))
-    return next(_names(words[:end]), ("", ""))
-
-
-def _newlines(count: int) -> Iterator[bytes]:
-    for start in range(0, count, _PIECE_BYTES):
-        yield b"\n" * min(_PIECE_BYTES, count - start)
-
-
-_BEFORE_DIGITS = b"pg_catalog.convert_from(pg_catalog.decode('"
-_AFTER_DIGITS = b"', 'hex'), pg_catalog.pg_client_encoding())"
-
-
-def _run(text: bytes) -> Iterator[bytes]:
-    yield b"select " + _BEFORE_DIGITS
-    for start in range(0, len(text), _PIECE_BYTES):
-        yield binascii.hexlify(text[start : start + _PIECE_BYTES])
-    yield _AFTER_DIGITS + rb" \gexec \\ "
-
-
-def _unless(text: bytes, errors: str, handler: str = "null") -> bytes:
-    """Return a statement that runs the text, and ignores these errors."""
-    constant = _BEFORE_DIGITS + binascii.hexlify(text) + _AFTER_DIGITS
-    return b"do $$ begin execute %s; exception when %s then %s; end $$" % (constant, encode(errors), encode(handler))

@@ -63,7 +63,7 @@ class _HostImage(Image):
 
 @contextlib.contextmanager
 def serve(name: str, factory: pytest.TempPathFactory, *, is_source: bool = False) -> Iterator[Server]:
-    """Run a server such as ``postgresql-13``, ``postgis``, ``mariadb`` or ``mysql-8.4``. A target has our own script."""
+    """Run a server such as ``postgresql-13``, ``postgis``, ``mariadb`` or ``mysql-8.4``. A target runs our script."""
     root, data = factory.mktemp("image"), new_volume(factory.mktemp("volumes"))
     if name == "mariadb":
         container = Container(Image("mariadb:1", root), data=data)
