@@ -152,11 +152,8 @@ class PostgresTranslator(Translator):
                 self._lexer.set_encoding(self._lexer.value(statement, tokens[-1]))
                 return False
             case ["set", "standard_conforming_strings", _, _]:
-                self._lexer.has_standard_strings = self._lexer.value(statement, tokens[-1]).lower() not in (
-                    "off",
-                    "false",
-                    "0",
-                )
+                value = self._lexer.value(statement, tokens[-1])
+                self._lexer.has_standard_strings = value.lower() not in ("off", "false", "0")
                 return False
             case ["grant" | "revoke", *_] | ["alter", "default", "privileges", *_]:
                 self._warn("left out the privileges of the source's roles, because the user app owns everything")
@@ -212,8 +209,8 @@ class PostgresTranslator(Translator):
         match words:
             case ["create", "event", "trigger", name, *_]:
                 self._warn(_LEFT_OUT, f"event trigger {name}")
-            case ["create", "subscription" as kind, name, *_]:
-                self._warn(_LEFT_OUT, f"{kind} {name}")
+            case ["create", "subscription", name, *_]:
+                self._warn(_LEFT_OUT, f"subscription {name}")
             case ["create", "publication", name, "for", "all" | "tables", *_]:
                 self._absent_publications.add(name)
                 self._warn(_LEFT_OUT, f"publication {name}")
@@ -269,6 +266,8 @@ class PostgresTranslator(Translator):
         if subject[0] in self._absent_schemas and subject not in self._owners:
             if words[0] == "insert":
                 raise self._holds_data(statement, subject)
+            if words[0] in ("create", "select") and "setval" not in words[:4]:
+                self._warn(_LEFT_OUT, self._title(statement))
             return True
         is_routine = words[0] == "create" and bool({"function", "procedure"} & set(words[1:4]))
         qualifiers = (decode(each[1]) for each in _QUALIFIER.finditer(statement.code))

@@ -12,7 +12,7 @@ from orchestr8.applications.databases.dumps.scanner import Statement
 END_OF_INPUT = "-- end of the import"
 SEVERAL_DATABASES = "it has several databases: dump only the one to import"
 _TITLE_ENDS = ("(", "=", "as", "from", "is", "like", "partition", "select", "using", "values", "with")
-_TITLE_TOKENS, _MOST_TITLES, _MOST_NAMES, _NAME_CHARS = 12, 200_000, 20, 200
+_TITLE_TOKENS, _MOST_TITLES, _MOST_NAMES, _NAME_CHARS = 12, 200_000, 50, 200
 
 
 class Token(NamedTuple):
