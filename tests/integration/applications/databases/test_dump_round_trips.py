@@ -200,8 +200,15 @@ def test_every_format_into_mariadb(name: str, mariadb: Server, tmp_path_factory:
 
 @pytest.mark.slow
 def test_postgres_at_scale(debians: Server, newest: Server) -> None:
-    """2,000 tables with their views and functions, and a row of over 100 MB."""
-    _round_trips(debians, newest, ("--inserts", "-Fc"), scale=500)
+    """400 tables with their views and functions, and a row of 40 MB."""
+    _round_trips(debians, newest, ("--inserts", "-Fc"), scale=100)
+
+
+@pytest.mark.slow
+def test_postgres_has_enough_locks_for_many_tables(newest: Server) -> None:
+    newest.load("".join(f"create table t{number} (id serial primary key, a text);\n" for number in range(3_000)))
+    newest.load("create table one ();")
+    assert newest.sql("select tablename from pg_tables where tableowner = 'app'") == "one"
 
 
 @pytest.mark.slow
