@@ -87,7 +87,7 @@ class Generator:
         lines = [
             f"""create schema extensions; create {citext}; grant usage on schema extensions to shop;
             alter database shop set search_path = "$user", public, extensions;
-            alter database shop set timezone = 'Europe/Berlin'; set role shop;
+            alter database shop set timezone = 'CET-1'; set role shop;
             create table accounts (email extensions.citext primary key); insert into accounts values ('A@Example.org');
             create type mood as enum ('a;b', 'it''s'); create table log (entry text, "begin" int, atomic int);
             create view words as select "begin", atomic, case when true then 1 end as "end" from log;

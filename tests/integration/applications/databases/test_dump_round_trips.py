@@ -12,7 +12,7 @@ from tests.integration.applications.databases.dump_servers import DEBIANS, NEWES
 from tests.support.hostile_sql import Generator
 from tests.support.seeds import FIRST_SEED
 
-_POSTGRES_STATE = r"""set timezone = 'UTC';
+_POSTGRES_STATE = r"""set timezone = 'GMT';
 select count(*) from accounts where email = 'a@example.org';
 select format('select %L, count(*), md5(string_agg(t::text, $$|$$ order by t::text collate "C")) from %s t',
   c.oid::regclass, c.oid::regclass) from pg_class c where oid >= 16384 and relkind in ('r', 'v', 'm')
@@ -167,7 +167,7 @@ def test_postgres_version_imports_its_own_export(version: int, tmp_path_factory:
             dump = target.export(suffix)
             target.sql("alter database app reset all")
             _check(source, target, dump, expected, suffix)
-            assert target.sql("show timezone") == "Europe/Berlin"
+            assert target.sql("show timezone") == "CET-1"
 
 
 @pytest.mark.slow
