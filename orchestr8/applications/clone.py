@@ -56,7 +56,7 @@ COPIED_KINDS = {
 }
 _ENFORCE, _NAME_LABEL = f"{pod_security.PREFIX}enforce", "kubernetes.io/metadata.name"
 # These would let a git source manage the object, or would claim production's host names and addresses.
-_DROPPED_ANNOTATIONS = (
+DROPPED_ANNOTATIONS = (
     *(SOURCE_MARK, BEFORE_MIGRATION, "ingress.orchestr8.io/share-hosts", "orchestr8.io/load-balancer-"),
     *("external-dns.alpha.kubernetes.io/", "nginx.ingress.kubernetes.io/server-alias"),
 )
@@ -123,7 +123,7 @@ def plan_clone(documents: Sequence[Document], options: CloneOptions, namespace: 
     would otherwise send the copy's visitors to production's neighbour.
     """
     authored = [each for each in documents if _is_authored(each)]
-    hosts, objects = _map_hosts([*filter(_is_authored, namespace)] or authored, options), []
+    hosts, objects = map_hosts([*filter(_is_authored, namespace)] or authored, options), []
     notes = [note for each in documents if not _is_authored(each) and (note := _describe_excluded(each))]
     for each in authored:
         name = f"{each['kind'].lower()}/{each['metadata']['name']}"
@@ -140,10 +140,10 @@ def plan_clone(documents: Sequence[Document], options: CloneOptions, namespace: 
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
     set_copy_variables(objects, urls := find_copy_urls(objects, options.copy, options.host))
     variables = use_copy_hosts(objects, hosts)
-    return ClonePlan(_with_updated_followers(objects), hosts, notes, variables, urls)
+    return ClonePlan(with_updated_followers(objects), hosts, notes, variables, urls)
 
 
-def _with_updated_followers(objects: list[Document]) -> list[Document]:
+def with_updated_followers(objects: list[Document]) -> list[Document]:
     """Their controller would otherwise restart them in the copy, because their Deployment has new variables."""
 
     def followed_by(document: Document) -> str:
@@ -280,7 +280,7 @@ def _copy_of(document: Document, options: CloneOptions, hosts: Mapping[str, str]
     kind, metadata = manifest["kind"], manifest["metadata"]
     metadata["namespace"] = options.copy
     metadata["annotations"] = {
-        key: text for key, text in annotations_of(manifest).items() if not key.startswith(_DROPPED_ANNOTATIONS)
+        key: text for key, text in annotations_of(manifest).items() if not key.startswith(DROPPED_ANNOTATIONS)
     }
     if kind in WORKLOAD_KINDS:
         _confine_workload(manifest, options)
@@ -391,7 +391,7 @@ def _keep_own_accounts(binding: Document, options: CloneOptions) -> None:
         raise _LeftOut("it grants access to users or to other namespaces")
 
 
-def _map_hosts(documents: Sequence[Document], options: CloneOptions) -> dict[str, str]:
+def map_hosts(documents: Sequence[Document], options: CloneOptions) -> dict[str, str]:
     ingresses = [each for each in documents if each["kind"] == "Ingress"]
     named = {rule["host"] for each in ingresses for rule in each["spec"].get("rules", ()) if rule.get("host")}
     redirected = {host for each in ingresses for host in redirected_hosts(each)}

@@ -22,6 +22,7 @@ MODULES = (
     "orchestr8.master.databases.route",
     "orchestr8.master.drain.route",
     "orchestr8.master.explain.route",
+    "orchestr8.master.exports.route",
     "orchestr8.master.hosts.builds",
     "orchestr8.master.node_restore.route",
     "orchestr8.master.operation_types",

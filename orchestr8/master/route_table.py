@@ -28,7 +28,7 @@ from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
     *("app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit", "live"),
-    *("node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
+    *("exports", "node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
 )
 
 
@@ -52,6 +52,8 @@ def _import_handler(name: str) -> OwnRoute:
             from orchestr8.master.storage.trash.earlier_data import answer
         case "edit":
             from orchestr8.master.dashboard.edit import answer
+        case "exports":
+            from orchestr8.master.exports.route import answer
         case "live":
             from orchestr8.master.dashboard.live import answer
         case "node-restores":

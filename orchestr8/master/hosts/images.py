@@ -3,6 +3,7 @@
     GET images/nodes                                        {nodes: [name]}           the ready nodes
     GET images/states                                       {name: state}             backups and problems
     PUT images/blobs/DIGEST?node=N&size=S&offset=O   bytes  {bytes, complete}         the part that starts at O
+    GET images/blobs/DIGEST                                 bytes                     a blob of a loaded image
     POST images/builds?node=N                  BuildParams  lines of BuildEvent       disconnecting cancels the build
 
 Each part is forwarded to the node immediately and is not stored on the master. An empty part only queries how many
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 
 import msgspec
 import trio
@@ -28,9 +30,11 @@ from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, 
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.clones.record import find_production
+from orchestr8.master.nodes.loaded_images import nodes_with_blob
 from orchestr8.master.status.problems.loaded_images import image_problem
 from orchestr8.master.volume_rules.image_backups import is_current, read_image_record
-from orchestr8.rpc.methods.workers import IMAGE_BLOB_PUT, IMAGE_BUILD, IMAGE_CONTEXT_PUT, ContextParams, PutParams
+from orchestr8.rpc.methods.nodes import FetchParams
+from orchestr8.rpc.methods.workers import IMAGE_BLOB_GET, IMAGE_BLOB_PUT, IMAGE_BUILD, IMAGE_CONTEXT_PUT, ContextParams, PutParams
 from orchestr8.store.view import View
 
 _MESSAGE_BYTES = 256 * 1024
@@ -54,6 +58,8 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             return json_response(image_states(deps.store.view(), deps.store.view().list(LoadedImage)))
         case "PUT", ["blobs", digest]:
             return await put_blob(deps, call.request, digest)
+        case "GET", ["blobs", digest]:
+            return _get_blob(deps, digest)
         case "POST", ["builds"]:
             if not (node := call.request.query.text("node")):
                 raise BadRequest("node is missing: pass node=NAME")
@@ -116,6 +122,26 @@ async def put_blob(deps: FeatureDeps, request: Request, digest: str, namespace: 
                 f"node {node} did not confirm the part: send an empty part to query how much it has received"
             ) from error
     return json_response(progress)
+
+
+def _get_blob(deps: FeatureDeps, digest: str) -> StreamResponse:
+    """If a node fails, the next one sends the remainder. The client must check the digest."""
+    ready = set(ready_nodes(deps))
+    if not (nodes := [each for each in nodes_with_blob(deps.store.view(), digest) if each in ready]):
+        raise NotFound(f"no ready node has the blob {digest[:80]}: see `orchestr8 image list`")
+
+    async def run(send: Send) -> None:
+        offset = 0
+        for node in nodes:
+            request = FetchParams(digest=digest, offset=offset)
+            with suppress(Unavailable, NotFound):
+                async with IMAGE_BLOB_GET.open_on(deps.sessions, node, request) as source:
+                    async for chunk in source:
+                        await send(chunk)
+                        offset += len(chunk)
+                return
+
+    return StreamResponse(run, content_type="application/octet-stream")
 
 
 def image_states(view: View, images: Iterable[LoadedImage]) -> dict[str, _ImageState]:

@@ -2,7 +2,8 @@
 
     GET  volumes                            all volumes, with their nodes and usage; or the caller's own volumes
     GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
-                                            (query: notes=true appends api/storage/archive_suffixes.py's notes)
+                                            (query: notes=true appends api/storage/archive_suffixes.py's notes;
+                                            snapshot=ID reads a snapshot that master/exports/ holds)
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
                                             the server responds with a WriteResult on channel 1 and a Status on 3
                                             (query: node=NAME, stopPods=true, size=BYTES)
@@ -35,6 +36,8 @@ from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.validation import syntax
+from orchestr8.applications.held_data import SNAPSHOT_PREFIX
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
@@ -138,7 +141,7 @@ class _VolumeHandler:
                 placement.check_not_csi(bound.volume)
                 match request.method, verb:
                     case "GET", "backup":
-                        return self._backup(bound, with_notes=request.query.flag("notes"))
+                        return self._backup(bound, request.query.text("snapshot"), with_notes=request.query.flag("notes"))
                     case "POST", "purge-snapshots":
                         return progress_response(lambda _: purge_snapshots(deps, bound, call.identity.user))
                     case "POST", "move":
@@ -168,11 +171,14 @@ class _VolumeHandler:
 
         await send(msgspec.json.encode({"volumes": [*map(listing.without_errors, filter(is_own, rows))], "nodes": []}))
 
-    def _backup(self, bound: BoundClaim, *, with_notes: bool) -> StreamResponse:
+    def _backup(self, bound: BoundClaim, snapshot: str, *, with_notes: bool) -> StreamResponse:
+        if snapshot and (syntax.label(snapshot) or not snapshot.startswith(SNAPSHOT_PREFIX)):
+            raise BadRequest("snapshot must be the ID of an export's snapshot")
+
         async def run(send: Send) -> None:
             has_begun, notes = False, [ArchiveNotes()]
             try:
-                async with self._manager.read(bound, notes.append) as next_chunk:
+                async with self._manager.read(bound, notes.append, snapshot) as next_chunk:
                     while (data := await next_chunk()) is not None:
                         has_begun = True
                         await send(data)

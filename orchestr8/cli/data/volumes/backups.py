@@ -47,7 +47,7 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
     a database may be inconsistent. The command then names the files that changed meanwhile.
     """
     if where is not None or not _has_target(cluster):
-        _save_to_file(cluster, claim, where or Path(f"{claim}.tar"))
+        save_to_file(cluster, claim, where or Path(f"{claim}.tar"))
         return
     made = run_with_progress(cluster, claim_path(cluster, claim, "backups"), {}, "read")
     echo(f"backed up {claim} as {made['id']}, {format_size(made['sizeBytes'])} ({_source(made)})")
@@ -112,7 +112,7 @@ def _has_target(cluster: Cluster) -> bool:
     return True
 
 
-def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
+def save_to_file(cluster: Cluster, claim: str, path: Path, snapshot: str = "") -> None:
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
     if path.exists():
@@ -121,7 +121,7 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
     try:
         with replacing(path, 0o600) as file, printing.ProgressLine() as progress:
             for chunk in cluster.api.stream(
-                f"{claim_path(cluster, claim, 'backup')}?notes=true",
+                f"{claim_path(cluster, claim, 'backup')}?notes=true" + (f"&snapshot={snapshot}" if snapshot else ""),
                 accept="application/octet-stream",
                 silent_seconds=IDLE_TIMEOUT_SECONDS,
             ):

@@ -6,7 +6,7 @@ import datetime as dt
 import json
 import shlex
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 import click
@@ -24,6 +24,9 @@ from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Conflict, Unavailable
 from orchestr8.util.sizes import format_size
+
+if TYPE_CHECKING:
+    from orchestr8.cli.data.volumes.tar_files import LocalArchive
 
 _DATA_IS_LOST = "The current data will be lost."
 _PREVIOUS_DATA_NOTE = "the previous data and its restore points are in the trash: see `orchestr8 volume list --deleted`"
@@ -149,14 +152,27 @@ def _consequences(plan: dict[str, Any]) -> str:
 
 def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool) -> None:
     from orchestr8.cli.data.volumes.tar_files import LocalArchive
-    from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
 
     archive = LocalArchive(file)
-    path = claim_path(cluster, claim, "restore")
-    plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
-    node, consequences = plan["node"], _consequences(plan)
+    plan = plan_file_restore(cluster, claim, node)
     if not yes:
-        confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
+        confirm(f"This replaces the data of {claim} with the contents of {file}. {_consequences(plan)} Continue?")
+    result = send_archive(cluster, claim, archive, plan["node"])
+    echo(f"restored {claim} from {file}")
+    note_left_out(result)
+    _announce_rebuild(plan)
+
+
+def plan_file_restore(cluster: Cluster, claim: str, node: str) -> dict[str, Any]:
+    path = claim_path(cluster, claim, "restore")
+    return dict(run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored"))
+
+
+def send_archive(cluster: Cluster, claim: str, archive: LocalArchive, node: str) -> dict[str, Any]:
+    """Replace the claim's data, and return the node's WriteResult."""
+    from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
+
+    path = claim_path(cluster, claim, "restore")
     path += f"?{urlencode({'node': node, 'stopPods': 'true', 'size': archive.size_bytes})}"
     statuses: list[bytes] = []
     results: list[bytes] = []
@@ -183,9 +199,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     status = json.loads(statuses[0])
     if status.get("status") != "Success":
         raise from_status(status)
-    echo(f"restored {claim} from {file}")
-    note_left_out(json.loads(b"".join(results)))
-    _announce_rebuild(plan)
+    return dict(json.loads(b"".join(results)))
 
 
 @click.command(

@@ -146,10 +146,11 @@ class VolumeDataManager:
         }
 
     def read(
-        self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]
+        self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None], snapshot: str = ""
     ) -> AbstractAsyncContextManager[ReadChunk]:
-        """Stream a claim's current data as an archive, even while pods use it."""
-        request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
+        """Stream a claim's snapshot or current data as an archive, even while pods use it."""
+        name, layout = bound.volume.metadata.name, layout_of(bound.volume)
+        request = ReadRequest(name=name, layout=layout, version=snapshot, with_notes=True)
         return self._read(bound.node.metadata.name, request, on_notes)
 
     @asynccontextmanager

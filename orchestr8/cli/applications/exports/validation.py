@@ -1,4 +1,4 @@
-"""The `import` command, which validates and then applies an export. The target may be a Kubernetes cluster.
+"""Read and validate the objects of an import. The target may be a Kubernetes cluster.
 
 A server-side dry run cannot validate an object whose namespace or CustomResourceDefinition is in the same file. Such an
 object is validated in the ``default`` namespace, or locally against the definition in the file.
@@ -21,8 +21,8 @@ from orchestr8.api.custom.kind import CustomKind, kinds_of
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.validation.newer_rules import established_errors
-from orchestr8.cli.data.exports.export import FIRST_LINE, LAST_LINE
-from orchestr8.cli.data.exports.import_classes import missing_classes
+from orchestr8.cli.applications.exports.manifest_file import FIRST_LINE, LAST_LINE
+from orchestr8.cli.applications.exports.import_classes import missing_classes
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest, wait_until_served
 from orchestr8.cli.options.cluster import with_cluster
@@ -38,61 +38,17 @@ from orchestr8.master.apiserver.versions.local_conversion import decode_object
 from orchestr8.master.ingress.gateway import installation
 from orchestr8.util import text_files
 
-_FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is larger than the JSON in a full store
+FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is larger than the JSON in a full store
 _MAX_SHOWN_ERRORS = 20
-_REJECTIONS = (AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, ManifestError, NotFound)
+REJECTIONS = (AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, ManifestError, NotFound)
 # admission of other objects may require these
 _NEEDED_KINDS = ("ClusterRole", "PriorityClass", "Role", "RuntimeClass", "ServiceAccount")
 _PLACEHOLDER_NAMESPACE = "default"
 
 
-@click.command(
-    "import",
-    epilog="""\b
-Examples:
-  orchestr8 import cluster.yaml                # Import a file from `orchestr8 export`; safe to repeat
-  orchestr8 import cluster.yaml --dry-run      # Only validate it
-  orchestr8 import cluster.yaml --context k8s  # Import it into a Kubernetes cluster
-""",
-)
-@click.argument("file", metavar="FILE")
-@click.option("--dry-run", is_flag=True, help="Validate the file without changing anything.")
-@with_cluster
-def import_(cluster: Cluster, file: str, dry_run: bool) -> None:
-    """Import the objects of an exported cluster.
-
-    All objects are validated first, so an invalid file changes nothing. Objects are created or updated, never deleted.
-    If an administrator imports an export, rules that are newer than its objects only cause warnings. Use - as FILE for
-    standard input.
-    """
-    cluster.catalogue(fresh=True)
-    with click.open_file(file, "rb") as opened:
-        data = opened.read(_FILE_BYTES + 1)
-    manifests, is_export = _read(data, "standard input" if file == "-" else file)
-    manifests = _supported_manifests(cluster, manifests)
-    if failures := _DryRun(cluster, is_export).failures(manifests):
-        for problem in failures[:_MAX_SHOWN_ERRORS]:
-            problem.show()
-        count = printing.format_count(len(failures), "object")
-        raise Failure(f"{count} of {len(manifests)} would be rejected", "nothing was changed", failures[0].exit_code)
-    if dry_run:
-        echo(f"{printing.format_count(len(manifests), 'object')} checked, nothing changed (dry run)")
-        return
-    done: Counter[str] = Counter()
-    rejected = _apply(cluster, manifests, done, is_export)
-    # retry: their dependencies may be ready now
-    rejected = _apply(cluster, [manifest for manifest, _ in rejected], done, is_export)
-    for _, failure in rejected:
-        failure.show()
-    echo(", ".join(f"{done[verb]} {verb}" for verb in ("created", "configured", "unchanged")))
-    if rejected:
-        count = printing.format_count(len(rejected), "object")
-        raise Failure(f"{count} could not be applied", "fix the cause and import again", rejected[0][1].exit_code)
-
-
-def _read(data: bytes, source: str) -> tuple[list[Manifest], bool]:
+def read_manifests(data: bytes, source: str) -> tuple[list[Manifest], bool]:
     """Return the file's objects in apply order, and whether `export` wrote the file. Raises ManifestError."""
-    manifests = parse(data, source, _FILE_BYTES)
+    manifests = parse(data, source, FILE_BYTES)
     text = text_files.decode(data)
     is_export = text.startswith(FIRST_LINE)
     if is_export and f"\n{LAST_LINE}" not in text:
@@ -109,49 +65,13 @@ def _read(data: bytes, source: str) -> tuple[list[Manifest], bool]:
     return sorted(manifests, key=lambda each: export.apply_order(each.document)), is_export
 
 
-def _supported_manifests(cluster: Cluster, manifests: list[Manifest]) -> list[Manifest]:
-    """Drop what needs no import. Add the classes of k3s for orchestr8, and drop our own kinds for another target."""
-    manifests = [each for each in manifests if not _is_present_namespace(cluster, each)]
-    if any(resource.group == GROUP for resource in cluster.catalogue().resources):
-        return [*missing_classes(cluster, manifests), *manifests]
-    own = [each for each in manifests if each.api_version.startswith(f"{GROUP}/")]
-    printing.print_warnings(f"skipped {each.kind} {each.name}, which only orchestr8 supports" for each in own)
-    return [each for each in manifests if not each.api_version.startswith(f"{GROUP}/")]
-
-
-def _is_present_namespace(cluster: Cluster, manifest: Manifest) -> bool:
-    """Return whether this is an unchanged Namespace that the user may not write, as in an editor's own export."""
-    if manifest.kind != "Namespace":
-        return False
-    with suppress(Orchestr8Error):
-        placed = files.place(cluster, manifest)
-        if export.as_manifest(cluster.api.get(placed.path)) == manifest.document:
-            try:
-                apply_manifest(cluster.api, placed, dry_run=True)
-            except Forbidden:
-                return True
-    return False
-
-
-def _apply(
-    cluster: Cluster, manifests: list[Manifest], done: Counter[str], is_export: bool
-) -> list[tuple[Manifest, Failure]]:
-    """Apply each object, count the results in ``done``, and return the rejected objects."""
-    rejected, pending = [], set()
-    for manifest in manifests:
-        try:
-            if (kind := (manifest.api_version, manifest.kind)) not in pending:
-                pending.add(kind)
-                wait_until_served(cluster, manifest)
-            placed = files.place(cluster, manifest)
-            result = apply_manifest(cluster.api, placed, dry_run=False, is_import=is_export)
-        except _REJECTIONS as error:
-            rejected.append((manifest, files.manifest_failure(manifest, error)))
-            continue
-        printing.print_warnings(result.warnings)
-        done[result.verb] += 1
-        echo(f"{placed.item.text} {result.verb}" + (f" in {placed.namespace}" if placed.namespace else ""))
-    return rejected
+def check_manifests(cluster: Cluster, manifests: list[Manifest], is_export: bool) -> None:
+    """Raise Failure if the cluster would reject any of the objects."""
+    if failures := _DryRun(cluster, is_export).failures(manifests):
+        for problem in failures[:_MAX_SHOWN_ERRORS]:
+            problem.show()
+        count = printing.format_count(len(failures), "object")
+        raise Failure(f"{count} of {len(manifests)} would be rejected", "nothing was changed", failures[0].exit_code)
 
 
 class _DryRun:
@@ -171,7 +91,7 @@ class _DryRun:
                 progress.update(f"checking {len(manifests)} objects: {10 * (10 * number // len(manifests))} %")
                 try:
                     self._validate(manifest)
-                except _REJECTIONS as error:
+                except REJECTIONS as error:
                     if not self._lacks_only_an_earlier_object(error):
                         found.append(files.manifest_failure(manifest, error))
         return found

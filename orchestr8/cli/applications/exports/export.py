@@ -1,8 +1,7 @@
-"""The `export` command, which writes all user-created objects to one manifest file."""
+"""The `export` command, which writes objects to one manifest file, or an application with its data to a directory."""
 
 from __future__ import annotations
 
-import datetime as dt
 import os
 import re
 import stat
@@ -15,8 +14,10 @@ import click
 
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import DISK_CLASS, LOCAL_CLASS
-from orchestr8.cli.data.exports.application_export import application_objects
-from orchestr8.cli.data.exports.omissions import without_own_credentials, without_replaced_values
+from orchestr8.cli.applications.exports.application_export import application_objects
+from orchestr8.cli.applications.exports.export_directory import export_directory, require_administrator
+from orchestr8.cli.applications.exports.manifest_file import render_export, sort_key
+from orchestr8.cli.applications.exports.omissions import without_own_credentials, without_replaced_values
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, read_application
 from orchestr8.cli.options.arguments import defaults_to_all_namespaces
 from orchestr8.cli.options.cluster import with_cluster
@@ -26,13 +27,10 @@ from orchestr8.cli.transport.cluster import CLONES_PATH, Cluster, ResourceRef
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
 from orchestr8.manifests import export as portable
-from orchestr8.manifests import yaml_values
 from orchestr8.manifests.user_fields import Document
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.pki.files import write_private_chunks
 
-# `import` uses these lines to detect a truncated file.
-FIRST_LINE, LAST_LINE = "# orchestr8 export", "# end of the export"
 _BUILT_IN_CLASSES = {"storageClassName": (LOCAL_CLASS, DISK_CLASS), "ingressClassName": ("orchestr8",)}
 
 
@@ -42,14 +40,16 @@ _BUILT_IN_CLASSES = {"storageClassName": (LOCAL_CLASS, DISK_CLASS), "ingressClas
 Examples:
   orchestr8 export cluster.yaml                    # Export everything
   orchestr8 export cluster.yaml --for-kubernetes   # Export for use with Kubernetes
-  orchestr8 export app/shop shop.yaml              # Export one application
+  orchestr8 export app/shop shop/                  # One application with its images and data
+  orchestr8 export app/shop shop/ --stop           # The same, as the last step of a move
+  orchestr8 export app/shop shop.yaml              # Only the objects of one application
   orchestr8 export shop.yaml -n shop --no-secrets  # Export one namespace, safe for Git
 
-Load the file with `orchestr8 import`, or with `kubectl apply -f` if you used --for-kubernetes.
+Load the result with `orchestr8 import`. For Kubernetes, use --for-kubernetes, or see the README in the directory.
 """
 )
 @click.argument("file", metavar="FILE | app/NAME")
-@click.argument("app_file", required=False, metavar="[FILE]")
+@click.argument("app_file", required=False, metavar="[FILE | DIRECTORY/]")
 @click.option("--no-secrets", is_flag=True, help="Omit Secrets.")
 @click.option(
     "--for-kubernetes",
@@ -57,21 +57,43 @@ Load the file with `orchestr8 import`, or with `kubectl apply -f` if you used --
     help="Omit the cluster settings, the names of orchestr8's built-in classes, and the cluster's own credentials, "
     "such as git logins and alert channels.",
 )
+@click.option("--stop", is_flag=True, help="With a directory: stop the application first, and leave it stopped.")
+@click.option("--include-shared", is_flag=True, help="With a directory: include data that other applications use too.")
 @with_cluster
-def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, for_kubernetes: bool) -> None:
-    """Export all user-created objects to one manifest file.
+def export(
+    cluster: Cluster,
+    file: str,
+    app_file: str | None,
+    no_secrets: bool,
+    for_kubernetes: bool,
+    stop: bool,
+    include_shared: bool,
+) -> None:
+    """Export objects, or an application with its data.
 
     Objects are written in the order in which they can be applied. Use - as FILE for standard output. Objects created by
     controllers, volume data and loaded images are not exported. Secrets are exported unencrypted.
 
     With app/NAME, export that application, its databases and the objects that they use, by default to standard output.
     The objects of other applications are left out, and so are the cluster's own credentials.
+
+    With app/NAME and a directory that is empty or ends in a slash, also export the built images, the volumes as tar
+    files and the databases as dumps. That needs an administrator.
     """
     app = None
     if named := re.fullmatch(r"app(?:lication)?s?/([a-z0-9-]+)", file):
         app, file = read_application(cluster, ResourceRef(APPLICATIONS, named[1])), app_file or "-"
     elif app_file is not None:
         raise click.UsageError("specify either FILE, or app/NAME and FILE")
+    if app is not None and (file.endswith("/") or (file != "-" and Path(file).is_dir())):
+        if no_secrets:
+            raise click.UsageError("--no-secrets needs a FILE, because the data in a directory is as secret")
+        require_administrator(cluster, "export")
+        found = (_manifest(each, False) for each in _documents(cluster, app.namespace, False))
+        export_directory(cluster, app, [*filter(None, found)], Path(file), stop=stop, include_shared=include_shared)
+        return
+    if stop or include_shared:
+        raise click.UsageError("--stop and --include-shared need app/NAME and a directory, such as shop/")
     if file != "-" and Path(file).exists() and not Path(file).is_file():
         raise Failure(f"{file} is not a regular file", "specify a file, or - for standard output", 2)
     manifests = []
@@ -91,10 +113,10 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
     manifests = without_replaced_values(manifests)
     if app is not None or for_kubernetes:
         manifests = without_own_credentials(cluster, manifests)
-    manifests.sort(key=_sort_key)
+    manifests.sort(key=sort_key)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")
-    chunks = (text.encode() for text in _render_export(manifests, has_secrets=secrets > 0))
+    chunks = (text.encode() for text in render_export(manifests, has_secrets=secrets > 0))
     if file == "-":
         _print(chunks, is_private=secrets > 0)
     else:
@@ -105,9 +127,8 @@ def export(cluster: Cluster, file: str, app_file: str | None, no_secrets: bool, 
         printing.print_warnings([f"the export contains {count} in plain text: protect it, or use --no-secrets"])
     if claims:
         count = printing.format_count(claims, "claim")
-        printing.print_warnings(
-            [f"the export contains {count} but no volume data: see `orchestr8 volume backup --help`"]
-        )
+        advice = "to include it, specify a directory" if app else "see `orchestr8 volume backup --help`"
+        printing.print_warnings([f"the export contains {count} but no volume data: {advice}"])
 
 
 def _documents(cluster: Cluster, namespace: str | None, no_secrets: bool) -> Iterator[Document]:
@@ -155,21 +176,6 @@ def _manifest(document: Document, for_kubernetes: bool) -> Document | None:
                 if each.get(field) in own:
                     del each[field]  # the target cluster's default class is used instead
     return manifest
-
-
-def _sort_key(manifest: Document) -> tuple[int, str, str, str, str]:
-    metadata = manifest["metadata"]
-    names = manifest["kind"], manifest["apiVersion"], metadata.get("namespace", ""), metadata["name"]
-    return portable.apply_order(manifest), *names
-
-
-def _render_export(manifests: list[Document], *, has_secrets: bool) -> Iterator[str]:
-    yield f"{FIRST_LINE} of {dt.datetime.now(dt.UTC):%Y-%m-%d %H:%M} UTC\n"
-    if has_secrets:
-        yield "# THIS FILE CONTAINS UNENCRYPTED SECRETS.\n"
-    for manifest in manifests:
-        yield f"---\n{yaml_values.dump(manifest)}"
-    yield f"{LAST_LINE}\n"
 
 
 def _print(chunks: Iterator[bytes], *, is_private: bool) -> None:

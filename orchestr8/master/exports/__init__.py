@@ -1,0 +1,1 @@
+"""Hold an application's data still while a client exports it."""
