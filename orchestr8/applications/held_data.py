@@ -9,9 +9,12 @@ import msgspec
 SNAPSHOT_PREFIX = "export-"
 
 
-class HoldRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class HoldRequest(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """If the application ``is_stopped``, a running database can be dumped without a copy."""
+
     application: Annotated[str, msgspec.Meta(max_length=63)]
     claims: Annotated[tuple[str, ...], msgspec.Meta(max_length=500)]
+    is_stopped: bool = False
 
 
 class HeldClaim(msgspec.Struct, frozen=True, rename="camel"):

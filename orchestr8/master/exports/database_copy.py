@@ -91,15 +91,15 @@ class DatabaseCopy:
         has_dumps = database is not None and database.claim == meta.name and database.engine_name in _SERVERS
         return cls(deps, requester, bound, deployment) if has_dumps else None
 
-    def running_server(self) -> Pod:
-        """Return the database's own pod. Raises Conflict unless it is ready."""
+    def running_server(self) -> Pod | None:
+        """Return the database's own pod if it is ready."""
         pod = current_user(self._deps.store.view(), self._bound.claim)
-        if pod is None or not pod.is_ready:
-            raise Conflict(f"database {self._database.name} has no snapshots, so it must run to be dumped: start it")
-        return pod
+        return pod if pod is not None and pod.is_ready else None
 
     async def start(self, snapshot: str, progress: Progress) -> Pod:
         """Return the pod once its server is ready."""
+        if not snapshot:
+            raise Conflict(f"database {self._database.name} has no snapshots, so it must run to be dumped: start it")
         await self._remove_abandoned()
         await self._copy(snapshot, progress)
         progress.step(f"starting a copy of database {self._database.name}")

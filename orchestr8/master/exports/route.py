@@ -1,6 +1,6 @@
 """Serve /orchestr8/v1/exports, through which an administrator reads several claims as of one instant.
 
-    POST exports/NS   {application, claims}   lines of progress, the HeldData, and then empty lines
+    POST exports/NS   HoldRequest   lines of progress, the HeldData, and then empty lines
 
 The snapshots and the databases' temporary servers exist for as long as the client stays connected, so an interrupted
 export leaves nothing behind. If this master dies instead, the nodes expire the snapshots, and a later export removes
@@ -79,7 +79,8 @@ class _Hold:
             held[name] = HeldClaim(snapshot=snapshot)
             if copy := DatabaseCopy.of(self._deps, self._requester, bound):
                 self._copies.append(copy)
-                pod = await copy.start(snapshot, progress) if snapshot else copy.running_server()
+                must_match_others = snapshot and len(claims) > 1 and not self._request.is_stopped
+                pod = (None if must_match_others else copy.running_server()) or await copy.start(snapshot, progress)
                 held[name] = HeldClaim(snapshot, pod.metadata.name, await copy.has_other_databases(pod))
         return HeldData(held, problem)
 

@@ -34,7 +34,14 @@ from orchestr8.master.nodes.loaded_images import nodes_with_blob
 from orchestr8.master.status.problems.loaded_images import image_problem
 from orchestr8.master.volume_rules.image_backups import is_current, read_image_record
 from orchestr8.rpc.methods.nodes import FetchParams
-from orchestr8.rpc.methods.workers import IMAGE_BLOB_GET, IMAGE_BLOB_PUT, IMAGE_BUILD, IMAGE_CONTEXT_PUT, ContextParams, PutParams
+from orchestr8.rpc.methods.workers import (
+    IMAGE_BLOB_GET,
+    IMAGE_BLOB_PUT,
+    IMAGE_BUILD,
+    IMAGE_CONTEXT_PUT,
+    ContextParams,
+    PutParams,
+)
 from orchestr8.store.view import View
 
 _MESSAGE_BYTES = 256 * 1024

@@ -141,7 +141,9 @@ class _VolumeHandler:
                 placement.check_not_csi(bound.volume)
                 match request.method, verb:
                     case "GET", "backup":
-                        return self._backup(bound, request.query.text("snapshot"), with_notes=request.query.flag("notes"))
+                        return self._backup(
+                            bound, request.query.text("snapshot"), with_notes=request.query.flag("notes")
+                        )
                     case "POST", "purge-snapshots":
                         return progress_response(lambda _: purge_snapshots(deps, bound, call.identity.user))
                     case "POST", "move":

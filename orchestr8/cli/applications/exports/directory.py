@@ -10,7 +10,6 @@ import hashlib
 import os
 import re
 import shlex
-import shutil
 import stat
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -22,6 +21,7 @@ from orchestr8.api.application import GitSource
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import INVALID_MANIFEST, Failure
 from orchestr8.util.atomic_files import replace_file, sync_directory
+from orchestr8.util.trees import remove_tree
 
 INDEX, OBJECTS, README, CHECKSUMS = "export.json", "orchestr8.yaml", "README.md", "SHA256SUMS"
 FORMAT = 1
@@ -101,7 +101,7 @@ class NewExport:
         replace_file(self._path / _INCOMPLETE, _INCOMPLETE_TEXT, 0o600)
         for each in (each for each in self._path.iterdir() if each.name != _INCOMPLETE):
             if each.is_dir() and not each.is_symlink():
-                shutil.rmtree(each)
+                remove_tree(each)
             else:
                 each.unlink()
 

@@ -37,11 +37,11 @@ from orchestr8.cli.applications.exports.stopping import stop_application
 from orchestr8.cli.data.image_distribution import IMAGES_PATH
 from orchestr8.cli.data.volumes.backups import save_to_file
 from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
-from orchestr8.cli.objects.workloads.applications import LiveApplication
+from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication, read_application
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import DENIED, Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster, split_lines
+from orchestr8.cli.transport.cluster import Cluster, ResourceRef, split_lines
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, Unavailable
 from orchestr8.manifests import yaml_values
@@ -71,9 +71,7 @@ def export_directory(
 ) -> None:
     """``manifests`` are those of the whole namespace."""
     directory = NewExport(path)
-    if app.status.health == RELEASING:
-        hint = f"wait for it, and export again: orchestr8 rollout status {app.argument}"
-        raise Failure(f"a release of app/{app.name} is running, so its data may not suit its version", hint, CONFLICT)
+    _check_no_release(app, app)
     objects, warnings = portable.select_objects(app.name, manifests)
     if (shared := list(portable.shared_claims(app.name, manifests))) and not include_shared:
         hint = "if the recipient may have that data too, add --include-shared"
@@ -88,7 +86,8 @@ def export_directory(
         stop_application(cluster, [portable.detach(each, {}) for each in objects])
     data = _SavedData(cluster, directory, objects)
     exported_at = cluster.clock.now().replace(microsecond=0)
-    with _holding(cluster, app.name, data.claims) as held:
+    with _holding(cluster, HoldRequest(app.name, data.claims, stop)) as held:
+        _check_no_release(app, read_application(cluster, ResourceRef(APPLICATIONS, app.name)))
         data.save(held, is_stopped=stop)
     objects = [portable.detach(each, data.least_bytes) for each in objects]
     labels = (each["metadata"].get("labels", {}) for each in objects if app.spec.source.compose)
@@ -163,10 +162,18 @@ class _SavedData:
             self.least_bytes[claim] = portable.size_for(data_bytes)
 
 
+def _check_no_release(before: LiveApplication, now: LiveApplication) -> None:
+    """A migration may have changed the data for a version that is not the exported one."""
+    releases = {each.status.current_release and each.status.current_release.operation for each in (before, now)}
+    if now.status.health == RELEASING or len(releases) > 1:
+        hint = f"wait for it, and export again: orchestr8 rollout status {now.argument}"
+        raise Failure(f"a release is changing app/{now.name}, so its data may not suit its version", hint, CONFLICT)
+
+
 @contextmanager
-def _holding(cluster: Cluster, application: str, claims: tuple[str, ...]) -> Iterator[HeldData]:
+def _holding(cluster: Cluster, request: HoldRequest) -> Iterator[HeldData]:
     """The cluster keeps the data of this instant for as long as the second connection is open."""
-    path, body = f"{_EXPORTS_PATH}/{quote(cluster.namespace)}", msgspec.to_builtins(HoldRequest(application, claims))
+    path, body = f"{_EXPORTS_PATH}/{quote(cluster.namespace)}", msgspec.to_builtins(request)
     with closing(cluster.new_api_client()) as api:
         lines = split_lines(api.stream(path, silent_seconds=IDLE_TIMEOUT_SECONDS, method="POST", body=body))
         yield _read_result(lines)

@@ -17,6 +17,7 @@ from typing import NamedTuple
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.pods import pod_security
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.validation import syntax
 from orchestr8.applications import clone
@@ -157,7 +158,8 @@ class _Import:
         documents = [each.document for each in read_manifests(self._export.read_objects(), source)[0]]
         if foreign := [each for each in documents if built_in_kind(each) not in (*KINDS, "Namespace")]:
             raise Failure(f"{source}: an application cannot contain {ref_of(foreign[0])}", exit_code=INVALID_MANIFEST)
-        labels = next((each["metadata"].get("labels", {}) for each in self._of_kind(documents, "Namespace")), {})
+        exported = (each["metadata"].get("labels", {}) for each in self._of_kind(documents, "Namespace"))
+        labels = {key: text for each in exported for key, text in each.items() if key.startswith(pod_security.PREFIX)}
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": cluster.namespace, "labels": labels}}
         selector = f"metadata.name={cluster.namespace}"
         exists = any(cluster.list(cluster.find("namespaces"), None, fieldSelector=selector))
@@ -192,7 +194,9 @@ class _Import:
         taken = [new for new, live in pairs if live and not self._is_imported(live) and not _is_same_input(new, live)]
         if not taken:
             return
-        names = ", ".join(str(ref_of(each)) for each in taken[:_NAMES_SHOWN]) + (", ..." if taken[_NAMES_SHOWN:] else "")
+        names = ", ".join(str(ref_of(each)) for each in taken[:_NAMES_SHOWN]) + (
+            ", ..." if taken[_NAMES_SHOWN:] else ""
+        )
         hint = "choose another namespace with -n" + ("" if self._plan.old.project else ", or another --name")
         if any(IMPORTED_FROM in annotations_of(self._live[ref_of(each)]) for each in taken):
             hint += ". To continue an earlier import, use the same export, --name and --host"
@@ -273,7 +277,9 @@ class _Import:
 
     def _choose_node(self, claim: str) -> str:
         """Return the node of an earlier attempt, or else the cluster's choice if the pods can run there."""
-        own = (self._live.get(ref_of(each), {}) for each in self._of_kind(self._objects, CLAIM) if not database_of(each))
+        own = (
+            self._live.get(ref_of(each), {}) for each in self._of_kind(self._objects, CLAIM) if not database_of(each)
+        )
         if earlier := next(filter(None, (annotations_of(each).get(storage.SELECTED_NODE) for each in own)), ""):
             return str(earlier)
         wanted = {key: text for pod in pod_specs(self._objects) for key, text in pod.get("nodeSelector", {}).items()}
@@ -343,6 +349,11 @@ class _Import:
 
 def _is_same_input(new: Document, live: Document | None) -> bool:
     """Return whether an object without an owner, such as a pull secret, already exists with the same content."""
-    if live is None or new["kind"] not in _SHAREABLE_KINDS or "labels" in live["metadata"] or "labels" in new["metadata"]:
+    if (
+        live is None
+        or new["kind"] not in _SHAREABLE_KINDS
+        or "labels" in live["metadata"]
+        or "labels" in new["metadata"]
+    ):
         return False
     return all(new.get(each) == live.get(each) for each in (new.keys() | live.keys()) - {"metadata"})

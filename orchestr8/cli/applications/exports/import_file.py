@@ -2,42 +2,26 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from contextlib import suppress
+from pathlib import Path
 
 import click
 
-from orchestr8 import limits
 from orchestr8.api.cluster.settings import GROUP
-from orchestr8.api.custom.cel_rules import validate_custom
-from orchestr8.api.custom.definition import CustomResourceDefinition
-from orchestr8.api.custom.definition_validation import default_definition
-from orchestr8.api.custom.kind import CustomKind, kinds_of
-from orchestr8.api.encoding import codec
-from orchestr8.api.fields import change
-from orchestr8.api.validation.newer_rules import established_errors
-from orchestr8.cli.applications.exports.manifest_file import FIRST_LINE, LAST_LINE
 from orchestr8.cli.applications.exports.import_classes import missing_classes
+from orchestr8.cli.applications.exports.import_directory import ImportOptions, import_directory
+from orchestr8.cli.applications.exports.validation import FILE_BYTES, REJECTIONS, check_manifests, read_manifests
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest, wait_until_served
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
 from orchestr8.cli.output.wrapping import echo
-from orchestr8.cli.transport.cluster import Cluster
-from orchestr8.client.resources import with_query
-from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
+from orchestr8.cli.transport.cluster import Cluster, duration_seconds
+from orchestr8.errors import Forbidden, Orchestr8Error
 from orchestr8.manifests import export
-from orchestr8.manifests.manifest_text import Manifest, ManifestError, parse
-from orchestr8.master.apiserver.versions.local_conversion import decode_object
-from orchestr8.master.ingress.gateway import installation
-from orchestr8.util import text_files
-
-from pathlib import Path
-from orchestr8.cli.applications.exports.import_directory import ImportOptions, import_directory
-from orchestr8.cli.applications.exports.validation import FILE_BYTES, REJECTIONS, check_manifests, read_manifests
-from orchestr8.cli.transport.cluster import duration_seconds
+from orchestr8.manifests.manifest_text import Manifest
 
 
 @click.command(

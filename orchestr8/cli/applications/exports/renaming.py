@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from orchestr8.api.storage import backup_policy
 from orchestr8.applications import clone
 from orchestr8.applications.boundary import Ref, referenced_names
 from orchestr8.applications.clone_variables import pod_template, use_copy_hosts
@@ -143,6 +144,9 @@ def _rename_identity(document: Document, plan: Renaming, new_password: Callable[
         url = ENGINES[metadata["labels"][ENGINE_LABEL]].url.format(password := new_password(), metadata["name"])
         values = {DATABASE_URL: url, "DATABASE_PASSWORD": password}
         document["data"] |= {key: base64.b64encode(text.encode()).decode() for key, text in values.items()}
+    elif kind == CLAIM and not database and not plan.old.project:
+        container_name = annotations_of(document).get(backup_policy.CONTAINER, "")
+        set_annotation(document, backup_policy.CONTAINER, plan.name_of("Deployment", container_name))
     elif not database and (template := pod_template(document)) is not None:
         for container in (each for each in template["spec"]["containers"] if each["name"] == name):
             container["name"] = metadata["name"]
@@ -171,9 +175,9 @@ def _rename_label(key: str, text: str, plan: Renaming) -> tuple[str, str]:
         return key, new.namespace
     if old.project and key.startswith(network := f"{_NETWORK_PREFIX}{old.project}_"):
         return _NETWORK_PREFIX + label_value(f"{new.project}_{key.removeprefix(network)}"), text
-    if old.project and key.startswith(_COMPOSE_PREFIX) and key != SERVICE_LABEL:
-        if f"{text}.".startswith(f"{old.project}."):
-            return key, label_value(new.project + text.removeprefix(old.project))
+    names_project = key.startswith(_COMPOSE_PREFIX) and key != SERVICE_LABEL
+    if old.project and names_project and f"{text}.".startswith(f"{old.project}."):
+        return key, label_value(new.project + text.removeprefix(old.project))
     return key, text
 
 

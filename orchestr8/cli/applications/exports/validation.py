@@ -7,13 +7,9 @@ object is validated in the ``default`` namespace, or locally against the definit
 from __future__ import annotations
 
 import re
-from collections import Counter
 from contextlib import suppress
 
-import click
-
 from orchestr8 import limits
-from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.custom.cel_rules import validate_custom
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.definition_validation import default_definition
@@ -22,13 +18,10 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.validation.newer_rules import established_errors
 from orchestr8.cli.applications.exports.manifest_file import FIRST_LINE, LAST_LINE
-from orchestr8.cli.applications.exports.import_classes import missing_classes
 from orchestr8.cli.objects import files
-from orchestr8.cli.objects.change.apply import apply_manifest, wait_until_served
-from orchestr8.cli.options.cluster import with_cluster
+from orchestr8.cli.objects.change.apply import apply_manifest
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
-from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.resources import with_query
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
