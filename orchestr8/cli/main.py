@@ -50,8 +50,10 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "volume": ("data.volumes.command", "List, back up, restore and move persistent volumes"),
         "backup": ("data.backups.command", "Create, list, verify, download and restore backups"),
         "clone": ("data.clone", "Copy a namespace with its data, for testing"),
-        "export": ("applications.exports.export", "Export objects, or an application with its data"),
-        "import": ("applications.exports.import_file", "Import exported objects, or an application with its data"),
+    },
+    "Exports": {
+        "export": ("exports.export", "Export objects, or an application with its data"),
+        "import": ("exports.import_file", "Import exported objects, or an application with its data"),
     },
     "Objects: create and change": {
         "apply": ("objects.change.apply", "Create or update objects from manifest files"),

@@ -139,7 +139,7 @@ AREAS = {
         "storage nfs full_disk replicated",
     ),
     "backups": Area(
-        "backup master/cluster_backups cli/data/backups cli/applications/exports cli/hosts/setup/*restore*.py "
+        "backup master/cluster_backups cli/data/backups cli/exports cli/hosts/setup/*restore*.py "
         "cli/hosts/setup/*drill*.py master/drill.py master/policy/drill_pods.py outbound/drill.py "
         "worker/network/drill.py applications/held_data.py master/exports",
         "integration/backup integration/cli/data simulation/restore cluster/test_backups.py "

@@ -20,7 +20,7 @@ EXCEPTIONS = {
     ("backup/restic/address.py", "restic"): "the input of a hash",
     ("master/volume_rules/deleted_data.py", "undelete"): "the input of a hash",
     ("cli/hosts/remote/steps.py", "master"): "a script, which appends its options",
-    ("cli/applications/exports/manifest_file.py", "export"): "the first line of a file",
+    ("cli/exports/manifest_file.py", "export"): "the first line of a file",
     ("worker/agent/host/volumes/drbd/handler.py", "worker"): "a comment in a script",
     ("dashboard/components/problem_list.js", "logs"): "a prefix to compare with",
     ("master/status/problems/failed_writes.py", "describe"): "objects without a namespace",

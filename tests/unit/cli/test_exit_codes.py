@@ -9,7 +9,7 @@ import pytest
 from orchestr8 import errors
 from orchestr8.api import kinds
 from orchestr8.cli.access.audit import audit
-from orchestr8.cli.applications.exports.export import export
+from orchestr8.cli.exports.export import export
 from orchestr8.cli.objects.inspect.get import get
 from orchestr8.cli.output.failures import EXIT_CODES, failure
 from orchestr8.master.apiserver.admission.preconditions import NamespaceTerminating

@@ -10,10 +10,10 @@ from orchestr8.applications.boundary import Ref
 from orchestr8.applications.databases.objects import DatabaseRequest, database_objects
 from orchestr8.applications.followers import FOLLOWS, derived_template, is_up_to_date, updated_follower
 from orchestr8.applications.objects import ApplicationVolume, DeployOptions, application_objects, https_ingress
-from orchestr8.cli.applications.exports import portable, renaming
-from orchestr8.cli.applications.exports.directory import OBJECTS, ExportIndex, NewExport, StoredExport
-from orchestr8.cli.applications.exports.portable import ref_of
-from orchestr8.cli.applications.exports.renaming import Placement, Renaming
+from orchestr8.cli.exports import portable, renaming
+from orchestr8.cli.exports.directory import OBJECTS, ExportIndex, NewExport, StoredExport
+from orchestr8.cli.exports.portable import ref_of
+from orchestr8.cli.exports.renaming import Placement, Renaming
 from orchestr8.cli.output.failures import Failure
 
 _OLD = Placement("old", "shop")

@@ -21,7 +21,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.update import CLAIM
 from orchestr8.applications.variables import ENV_FILES
-from orchestr8.cli.applications.exports.application_export import application_objects
+from orchestr8.cli.exports.application_export import application_objects
 from orchestr8.compose.objects import BIND_NODE
 from orchestr8.manifests.export import built_in_kind
 

@@ -14,10 +14,10 @@ import click
 
 from orchestr8.api.cluster import settings
 from orchestr8.api.storage.volume import DISK_CLASS, LOCAL_CLASS
-from orchestr8.cli.applications.exports.application_export import application_objects
-from orchestr8.cli.applications.exports.export_directory import export_directory, require_administrator
-from orchestr8.cli.applications.exports.manifest_file import render_export, sort_key
-from orchestr8.cli.applications.exports.omissions import without_own_credentials, without_replaced_values
+from orchestr8.cli.exports.application_export import application_objects
+from orchestr8.cli.exports.export_directory import export_directory, require_administrator
+from orchestr8.cli.exports.manifest_file import render_export, sort_key
+from orchestr8.cli.exports.omissions import without_own_credentials, without_replaced_values
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, read_application
 from orchestr8.cli.options.arguments import defaults_to_all_namespaces
 from orchestr8.cli.options.cluster import with_cluster

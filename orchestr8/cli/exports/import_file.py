@@ -9,9 +9,9 @@ from pathlib import Path
 import click
 
 from orchestr8.api.cluster.settings import GROUP
-from orchestr8.cli.applications.exports.import_classes import missing_classes
-from orchestr8.cli.applications.exports.import_directory import ImportOptions, import_directory
-from orchestr8.cli.applications.exports.validation import FILE_BYTES, REJECTIONS, check_manifests, read_manifests
+from orchestr8.cli.exports.import_classes import missing_classes
+from orchestr8.cli.exports.import_directory import ImportOptions, import_directory
+from orchestr8.cli.exports.validation import FILE_BYTES, REJECTIONS, check_manifests, read_manifests
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest, wait_until_served
 from orchestr8.cli.options.cluster import with_cluster

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import textwrap
 from collections.abc import Iterator, Sequence
+from shlex import quote
 
 from orchestr8.api.well_known import DNS_ALIASES
 from orchestr8.applications.clone_variables import pod_template
@@ -13,8 +14,8 @@ from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.objects import INGRESS_CLASS, REUSE_CONNECTIONS, USE_CLUSTER_CA, Document, annotations_of
 from orchestr8.applications.update import CLAIM
-from orchestr8.cli.applications.exports.directory import CHECKSUMS, ExportIndex, dump_file, volume_file
-from orchestr8.cli.applications.exports.portable import database_of, image_fields, pod_specs
+from orchestr8.cli.exports.directory import CHECKSUMS, ExportIndex, dump_file, volume_file
+from orchestr8.cli.exports.portable import database_of, image_fields, pod_specs
 from orchestr8.util.terminal_text import sanitized
 
 BASE, LOADERS, DATABASES, APPLICATION = (
@@ -106,7 +107,7 @@ def _kubernetes_steps(index: ExportIndex, objects: Sequence[Document]) -> Iterat
     if index.volumes:
         yield "Unpack the files with their owners and modes. The pod for that runs as root."
         unpack = (
-            f"{kubectl} exec -i volume-loader -- {_TAR} -C /volumes/{each} <{volume_file(each)}"
+            f"{kubectl} exec -i volume-loader -- {_TAR} -C /volumes/{quote(each)} <{quote(volume_file(each))}"
             for each in index.volumes
         )
         wait = f"{kubectl} wait --for condition=Ready pod/volume-loader --timeout 10m"

@@ -17,7 +17,7 @@ from orchestr8.api.custom.kind import CustomKind, kinds_of
 from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.validation.newer_rules import established_errors
-from orchestr8.cli.applications.exports.manifest_file import FIRST_LINE, LAST_LINE
+from orchestr8.cli.exports.manifest_file import FIRST_LINE, LAST_LINE
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.change.apply import apply_manifest
 from orchestr8.cli.output import printing

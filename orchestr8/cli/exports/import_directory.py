@@ -29,11 +29,14 @@ from orchestr8.applications.names import digest
 from orchestr8.applications.objects import Document, annotations_of, host_problem, normalize_host, set_annotation
 from orchestr8.applications.update import CLAIM
 from orchestr8.cli.applications.databases.dumps import DumpTransfer
-from orchestr8.cli.applications.exports import renaming
-from orchestr8.cli.applications.exports.directory import CONFLICT, OBJECTS, StoredExport, dump_file, volume_file
-from orchestr8.cli.applications.exports.export_directory import require_administrator
-from orchestr8.cli.applications.exports.images import ImageImport
-from orchestr8.cli.applications.exports.portable import (
+from orchestr8.cli.data.volumes.backups import note_left_out
+from orchestr8.cli.data.volumes.tar_files import LocalArchive
+from orchestr8.cli.data.volumes.transfer import plan_file_restore, send_archive
+from orchestr8.cli.exports import renaming
+from orchestr8.cli.exports.directory import CONFLICT, OBJECTS, StoredExport, dump_file, volume_file
+from orchestr8.cli.exports.export_directory import require_administrator
+from orchestr8.cli.exports.images import ImageImport
+from orchestr8.cli.exports.portable import (
     AWAITS_DUMP,
     IMPORTED_FROM,
     KINDS,
@@ -42,11 +45,8 @@ from orchestr8.cli.applications.exports.portable import (
     pod_specs,
     ref_of,
 )
-from orchestr8.cli.applications.exports.renaming import Placement, Renaming
-from orchestr8.cli.applications.exports.validation import check_manifests, read_manifests
-from orchestr8.cli.data.volumes.backups import note_left_out
-from orchestr8.cli.data.volumes.tar_files import LocalArchive
-from orchestr8.cli.data.volumes.transfer import plan_file_restore, send_archive
+from orchestr8.cli.exports.renaming import Placement, Renaming
+from orchestr8.cli.exports.validation import check_manifests, read_manifests
 from orchestr8.cli.objects.operations.rollout_waits import wait_rolled_out
 from orchestr8.cli.objects.site import HttpsSite, wait_for_sites
 from orchestr8.cli.output import printing

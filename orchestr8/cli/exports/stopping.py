@@ -9,7 +9,7 @@ import click
 
 from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.applications.objects import Document
-from orchestr8.cli.applications.exports.portable import STOPPED_BY_EXPORT, database_of, ref_of
+from orchestr8.cli.exports.portable import STOPPED_BY_EXPORT, database_of, ref_of
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import echo
@@ -36,7 +36,7 @@ def stop_application(cluster: Cluster, objects: Sequence[Document]) -> None:
         cluster.api.request("PATCH", path, change, content_type=MERGE)
         where = f"{quote(str(ref))} -n {cluster.namespace}"
         resume = f"""orchestr8 patch {where} -p '{{"spec":{{"suspend":false}}}}'"""
-        commands.append(f"orchestr8 scale {where} --replicas {before}" if is_scaled else resume)
+        commands.append(f"orchestr8 scale {where} --replicas {int(before)}" if is_scaled else resume)
     if commands:
         echo("The application stays stopped, even if the export fails. To start it again:", err=True)
         click.echo("\n".join(f"  {each}" for each in commands), err=True)
@@ -44,8 +44,8 @@ def stop_application(cluster: Cluster, objects: Sequence[Document]) -> None:
     with printing.ProgressLine() as progress:
         while pods := _running_pods(cluster, objects):
             if cluster.clock.monotonic_seconds() >= deadline:
-                hint = f"wait for it or delete it, and export again: orchestr8 delete pod {quote(pods[0])}"
-                raise Failure(f"pod {pods[0]} is still running", f"{hint} -n {cluster.namespace}", TIMED_OUT)
+                hint = f"wait for it, or first run: orchestr8 delete pod {quote(pods[0])} -n {cluster.namespace}"
+                raise Failure(f"pod {pods[0]} is still running", hint, TIMED_OUT)
             progress.update(f"waiting for pod {pods[0]} to stop")
             cluster.clock.sleep(_POLL_SECONDS)
 

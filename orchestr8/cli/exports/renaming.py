@@ -31,7 +31,7 @@ from orchestr8.applications.objects import (
 )
 from orchestr8.applications.update import CLAIM
 from orchestr8.applications.variables import OWN_SECRET
-from orchestr8.cli.applications.exports.portable import database_of, image_fields, ref_of
+from orchestr8.cli.exports.portable import database_of, image_fields, ref_of
 from orchestr8.compose.objects import SERVICE_LABEL, ingress_name, label_value
 
 _COMPOSE_PREFIX, _NETWORK_PREFIX = "compose.orchestr8.io/", "network.compose.orchestr8.io/"

@@ -18,9 +18,6 @@ from orchestr8.api.images.loaded_image import PRIVATE_TO, PUBLIC_LAYERS
 from orchestr8.api.images.names import InvalidImageName, complete, parse
 from orchestr8.applications.build_objects import built_object_name
 from orchestr8.applications.objects import Document, annotations_of
-from orchestr8.cli.applications.exports.directory import ExportedImage
-from orchestr8.cli.applications.exports.portable import image_fields
-from orchestr8.cli.applications.exports.renaming import Placement
 from orchestr8.cli.data.image_distribution import (
     IMAGES_PATH,
     LOADED_IMAGES,
@@ -29,6 +26,9 @@ from orchestr8.cli.data.image_distribution import (
     wait_for_nodes,
 )
 from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
+from orchestr8.cli.exports.directory import ExportedImage
+from orchestr8.cli.exports.portable import image_fields
+from orchestr8.cli.exports.renaming import Placement
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import INVALID_MANIFEST, Failure
 from orchestr8.cli.transport.cluster import Cluster

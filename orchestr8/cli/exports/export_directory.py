@@ -20,8 +20,11 @@ from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import Document
 from orchestr8.applications.update import CLAIM
 from orchestr8.cli.applications.databases.dumps import DumpTransfer
-from orchestr8.cli.applications.exports import for_kubernetes, images, portable
-from orchestr8.cli.applications.exports.directory import (
+from orchestr8.cli.data.image_distribution import IMAGES_PATH
+from orchestr8.cli.data.volumes.backups import save_to_file
+from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
+from orchestr8.cli.exports import for_kubernetes, images, portable
+from orchestr8.cli.exports.directory import (
     CONFLICT,
     FORMAT,
     OBJECTS,
@@ -31,12 +34,9 @@ from orchestr8.cli.applications.exports.directory import (
     dump_file,
     volume_file,
 )
-from orchestr8.cli.applications.exports.manifest_file import render_export, sort_key
-from orchestr8.cli.applications.exports.omissions import without_own_credentials, without_replaced_values
-from orchestr8.cli.applications.exports.stopping import stop_application
-from orchestr8.cli.data.image_distribution import IMAGES_PATH
-from orchestr8.cli.data.volumes.backups import save_to_file
-from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
+from orchestr8.cli.exports.manifest_file import render_export, sort_key
+from orchestr8.cli.exports.omissions import without_own_credentials, without_replaced_values
+from orchestr8.cli.exports.stopping import stop_application
 from orchestr8.cli.objects.workloads.applications import APPLICATIONS, LiveApplication, read_application
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import DENIED, Failure

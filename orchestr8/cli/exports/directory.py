@@ -23,7 +23,7 @@ from orchestr8.cli.output.failures import INVALID_MANIFEST, Failure
 from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.trees import remove_tree
 
-INDEX, OBJECTS, README, CHECKSUMS = "export.json", "orchestr8.yaml", "README.md", "SHA256SUMS"
+INDEX, OBJECTS, README, CHECKSUMS = "export.json", "objects.yaml", "README.md", "SHA256SUMS"
 FORMAT = 1
 CONFLICT = 4
 _INCOMPLETE = "INCOMPLETE"
