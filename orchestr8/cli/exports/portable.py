@@ -18,10 +18,12 @@ from orchestr8.applications.clone_mounts import mounted_host_paths, remove_harml
 from orchestr8.applications.clone_selection import CopiedPart, routes_of, select_copied
 from orchestr8.applications.clone_variables import pod_template
 from orchestr8.applications.databases.objects import DATABASE_LABEL
+from orchestr8.applications.names import object_name
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.update import CLAIM
 from orchestr8.applications.variables import ENV_FILES
 from orchestr8.cli.exports.application_export import application_objects
+from orchestr8.compose.coolify.generated import GENERATED_FOR, USED_VALUES, secret_name
 from orchestr8.compose.objects import BIND_NODE
 from orchestr8.manifests.export import built_in_kind
 
@@ -69,6 +71,8 @@ def select_objects(name: str, manifests: Sequence[Document]) -> tuple[list[Docum
     for each in select_copied(built_in, CopiedPart(name), boundaries):
         if boundaries.owner_of(ref_of(each)) is None:
             chosen.setdefault(ref_of(each), each)
+    generated = {Ref("Secret", secret_name(name, each)) for each in generated_variables(own)}
+    chosen |= {ref_of(each): each for each in built_in if ref_of(each) in generated or _is_generated_for(each, name)}
     objects = []
     for ref, each in chosen.items():
         if reason := _reason_to_skip(each, chosen):
@@ -78,6 +82,11 @@ def select_objects(name: str, manifests: Sequence[Document]) -> tuple[list[Docum
     if any(ref_of(each) == _DEFAULT_ACCOUNT and each.get("imagePullSecrets") for each in manifests):
         warnings.append(f"skipped the pull secrets of {_DEFAULT_ACCOUNT}, because they serve the whole namespace")
     return objects, [*warnings, *_describe_outside_data(objects)]
+
+
+def generated_variables(documents: Sequence[Document]) -> set[str]:
+    """Return a template's variables on which its data depends. No pod may refer to their Secrets, but releases do."""
+    return {name for each in documents for name in annotations_of(each).get(USED_VALUES, "").split(",") if name}
 
 
 def shared_claims(name: str, manifests: Sequence[Document]) -> Iterator[str]:
@@ -122,6 +131,11 @@ def outside_volumes(pod: Document) -> list[str]:
     remove_harmless_mounts(pod := copy.deepcopy(pod), ())
     shares = (each["nfs"] for each in pod.get("volumes", ()) if "nfs" in each)
     return [*mounted_host_paths(pod), *(f"{each['server']}:{each['path']}" for each in shares)]
+
+
+def _is_generated_for(document: Document, name: str) -> bool:
+    project = (document["metadata"].get("labels") or {}).get(GENERATED_FOR)
+    return project is not None and object_name(project) == name
 
 
 def _reason_to_skip(document: Document, chosen: Mapping[Ref, Document]) -> str:

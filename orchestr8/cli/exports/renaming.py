@@ -31,12 +31,14 @@ from orchestr8.applications.objects import (
 )
 from orchestr8.applications.update import CLAIM
 from orchestr8.applications.variables import OWN_SECRET
-from orchestr8.cli.exports.portable import database_of, image_fields, ref_of
+from orchestr8.cli.exports.portable import database_of, generated_variables, image_fields, ref_of
+from orchestr8.compose.coolify.generated import GENERATED_FOR, secret_name
 from orchestr8.compose.objects import SERVICE_LABEL, ingress_name, label_value
 
 _COMPOSE_PREFIX, _NETWORK_PREFIX = "compose.orchestr8.io/", "network.compose.orchestr8.io/"
 _LABEL_FIELDS = ("labels", "matchLabels", "selector")
-_SITE_SUFFIX = re.compile(r"(-[a-z0-9-]+)?-ingress(-tls(-\d+)?)?")
+# What follows a project's name in the names of its sites and of its digest key.
+_PROJECT_SUFFIX = re.compile(r"(-[a-z0-9-]+)?-ingress(-tls(-\d+)?)?|-inputs-digest-key")
 _ANNOTATED_SECRETS = ("auth-secret", "auth-tls-secret")
 
 
@@ -78,13 +80,16 @@ def choose_names(
         return any(ref in taken or Ref(ref.kind, name) in imported for ref, name in names.items())
 
     certificates = (Ref("Secret", each["secretName"]) for each in _tls_entries(documents) if each.get("secretName"))
+    generated = {ref_of(each) for each in documents if GENERATED_FOR in each["metadata"].get("labels", {})}
     names: dict[Ref, str] = {}
     for ref in (*(ref_of(each) for each in documents if not database_of(each)), *certificates):
         if old.project:
-            is_site = ref.kind not in ("Deployment", CLAIM) and _SITE_SUFFIX.fullmatch(suffix_of(ref.name) or "")
-            names |= {ref: renamed(ref.name)} if is_site else {}
+            follows = ref.kind not in ("Deployment", CLAIM) and _PROJECT_SUFFIX.fullmatch(suffix_of(ref.name) or "")
+            names |= {ref: renamed(ref.name)} if follows or ref in generated else {}
         elif suffix_of(ref.name) is not None or must_move({ref: renamed(ref.name)}):
             names[ref] = renamed(ref.name)
+    for variable in generated_variables(documents):
+        names[Ref("Secret", secret_name(old.name, variable))] = secret_name(new.name, variable)
     for database in {*map(database_of, documents)} - {""}:
         refs = (ref_of(each) for each in documents if database_of(each) == database)
         if must_move(group := {each: renamed(database) + each.name.removeprefix(database) for each in refs}):

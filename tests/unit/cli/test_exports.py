@@ -15,6 +15,8 @@ from orchestr8.cli.exports.directory import OBJECTS, ExportIndex, NewExport, Sto
 from orchestr8.cli.exports.portable import ref_of
 from orchestr8.cli.exports.renaming import Placement, Renaming
 from orchestr8.cli.output.failures import Failure
+from orchestr8.compose.coolify.generated import USED_VALUES, new_secrets
+from orchestr8.compose.objects import labels, new_object
 
 _OLD = Placement("old", "shop")
 _TAR = "volumes/data.tar"
@@ -90,6 +92,18 @@ def test_export_has_what_restricts_the_application_and_nothing_of_a_neighbour():
     assert not [*portable.shared_claims("shop", manifests)]
     sharing = [*_shop(), *_application("blog", databases={"URL": "db"})]
     assert [*portable.shared_claims("shop", sharing)] == ["database/db is also used by app/blog"]
+
+
+def test_generated_passwords_of_a_template_follow_its_name():
+    claim = new_object("PersistentVolumeClaim", "data", labels("wiki"), spec={})
+    claim["metadata"]["annotations"] = {USED_VALUES: "SERVICE_PASSWORD_GIVEN"}
+    values = {"SERVICE_PASSWORD_GIVEN": "typed", "SERVICE_PASSWORD_NEW": ""}
+    secrets = [each for project in ("wiki", "other") for each in new_secrets(project, values, {}, b"seed")]
+    objects, _ = portable.select_objects("wiki", [claim, *secrets])
+    old, new = Placement("old", "wiki", "wiki"), Placement("new", "notes", "notes")
+    plan = Renaming(old, new, renaming.choose_names(objects, old, new, (), ()), {}, {})
+    names = {ref_of(each).name for each in renaming.rename_objects(objects, plan, str)}
+    assert names == {"data", "notes-service-password-given", "notes-service-password-new"}
 
 
 def _write(path, **fields):
