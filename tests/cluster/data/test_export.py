@@ -162,7 +162,6 @@ def test_directory_deploy_moves_with_its_database(cluster, other_cluster, here, 
     _check_directory(export)
     _wait_for_cleanup(here)
     assert _versions(here) == before
-    _check_on_kubernetes(export, tmp_path)
 
     assert "overwrites nothing" in here.run("import", str(export), check=False)
     assert "is not empty" in here.run("export", "app/shop", str(export), check=False)
@@ -180,6 +179,7 @@ def test_directory_deploy_moves_with_its_database(cluster, other_cluster, here, 
 
     _check_move_of_domain(cluster, here, tmp_path / "final")
     _check_other_cluster(other_cluster, export, page, tmp_path)
+    _check_on_kubernetes(export, tmp_path)
 
 
 def _check_directory(export):
@@ -246,7 +246,6 @@ def test_image_deploy_moves_with_every_engine(cluster, other_cluster, here, tmp_
         f"jobs-{_POSTGRES.replace(':', '')}.tar",
     ]
     _wait_for_cleanup(here)
-    _check_on_kubernetes(tmp_path / "crm", tmp_path)
 
     there = _in(other_cluster, "crm")
     there.run("import", str(tmp_path / "crm"))
@@ -254,6 +253,7 @@ def test_image_deploy_moves_with_every_engine(cluster, other_cluster, here, tmp_
     assert "value" in there.run("database", "shell", "cache", "--", "get", "key")
     assert "queue" in there.run("database", "shell", "jobs", "--", "-Atc", "select datname from pg_database")
     assert {each["metadata"]["name"] for each in there.space.objects("Deployment")} == {"crm", *engines}
+    _check_on_kubernetes(tmp_path / "crm", tmp_path)
 
 
 def test_git_deploy_moves_without_its_repository(cluster, other_cluster, here, tmp_path):
