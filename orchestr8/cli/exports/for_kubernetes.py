@@ -23,7 +23,7 @@ BASE, LOADERS, DATABASES, APPLICATION = (
 )
 _LOADER_IMAGE = "docker.io/library/debian:stable-slim"  # it has GNU tar
 _TAR = "tar -xpf - --numeric-owner --xattrs --xattrs-include='*' --acls"
-_PSQL = "psql -Xq -U app -v ON_ERROR_STOP=1 --single-transaction"
+_PSQL = "psql -Xq -U app -v ON_ERROR_STOP=1 --single-transaction -f -"
 _MARIADB = (
     "sh -c 'MYSQL_PWD=$DATABASE_PASSWORD mariadb -S /tmp/mariadb.sock -u app --binary-mode --max-allowed-packet=1G app'"
 )
