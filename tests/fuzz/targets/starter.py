@@ -9,9 +9,9 @@ from orchestr8 import limits
 from orchestr8.api.images.dockerfile.syntax import OPTIONS, split_instructions
 from orchestr8.applications.names import object_name
 from orchestr8.applications.procfile import read_procfile, shell_script
-from orchestr8.applications.starter_dockerfile import compose_dockerfile
 from orchestr8.errors import BadRequest
 from tests.fuzz.target import Target
+from tests.support.starter import compose_dockerfile
 
 _PYTHON = {"requirements.txt": "flask", "app.py": "app = Flask(__name__)"}
 _NODE = {"package.json": "{}", "server.js": ""}

@@ -59,7 +59,14 @@ def _deploy_container(
     release = container_release(cluster, request, directory_name(directory), origin)
     build = _build_request(release.application.name, directory, request.build)
     if request.build.dockerfile in (None, "", "Dockerfile"):
-        ensure_dockerfile(directory, is_confirmed=request.build.write_dockerfile, dry_run=sender.is_dry)
+        app = release.application
+        ensure_dockerfile(
+            directory,
+            is_confirmed=request.build.write_dockerfile,
+            dry_run=sender.is_dry,
+            build_args=build.args,
+            variables={*app.env, *(app.env_file or ()), *app.secret_env, *app.databases},
+        )
         release = with_procfile(release, directory, live.spec.workers if live else ())
     source = upload_source(directory, origin, request, build.name)
     release = replace(release, source=source, change_cause=describe_commit(directory))

@@ -7,10 +7,10 @@ import pytest
 from orchestr8.api.application import WorkerSpec
 from orchestr8.applications.objects import DeployOptions
 from orchestr8.applications.release_request import ReleaseRequest
-from orchestr8.applications.starter_dockerfile import compose_dockerfile
 from orchestr8.cli.applications.deploy.starter import ensure_dockerfile, with_procfile
 from orchestr8.cli.output.failures import Failure
 from orchestr8.errors import BadRequest
+from tests.support.starter import compose_dockerfile
 
 PYTHON = {"requirements.txt": "flask", "app.py": "site = Flask(__name__)"}
 NODE = {"package.json": "{}", "server.js": ""}

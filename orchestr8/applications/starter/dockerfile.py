@@ -1,0 +1,41 @@
+"""Choose a project's language, and compose its Dockerfile and .dockerignore."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from orchestr8.applications.procfile import read_procfile
+from orchestr8.applications.starter.node import node_lines
+from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.python import is_python, python_lines
+from orchestr8.applications.starter.static import static_lines
+from orchestr8.errors import BadRequest
+
+_OTHER_TOOLS = ("Gemfile", "composer.json", "index.php", "go.mod", "Cargo.toml", "pom.xml", "mix.exs", "bun.lock")
+_IGNORED = (
+    *(".git", "**/.env", "**/.env.*", ".venv", "venv", "**/__pycache__", "**/node_modules", "*.sqlite3"),
+    *("Dockerfile", ".dockerignore"),
+)
+
+
+class Starter(NamedTuple):
+    dockerfile: str
+    dockerignore: str
+    warnings: list[str]
+
+
+def compose_starter(project: Project) -> Starter:
+    """Raises BadRequest, whose message continues the sentence "The Dockerfile does not exist, and"."""
+    web = read_procfile(project.read("Procfile")).get("web", "")
+    if other := project.first(*_OTHER_TOOLS):
+        raise BadRequest(f"projects with {other} are not supported")
+    if is_python(project):
+        lines = python_lines(project, web)
+    elif project.has("package.json"):
+        lines = node_lines(project, web)
+    elif project.first("index.html", "public/index.html") and not any(x.endswith(".py") for x in project.walk("", 1)):
+        lines = static_lines("." if project.has("index.html") else "public", "=404")
+    else:
+        raise BadRequest("it has no requirements.txt, pyproject.toml or package.json, and is not a static site")
+    dockerfile = "\n".join(lines) + "\n"
+    return Starter(dockerfile, "\n".join((*_IGNORED, *project.ignore_rules)) + "\n", project.warnings)
