@@ -3,15 +3,29 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 
 from orchestr8.errors import BadRequest
 
 PROCFILE_LABEL = "LABEL orchestr8.io/procfile=true"  # other Dockerfiles may lie beside a Procfile for development
+RELEASE_LABEL = "LABEL orchestr8.io/default-release-command"  # for a Procfile without `release`
 PROCESSES_MAX = 20
 _NOT_AN_OPERATOR = re.compile(r"""\\.|"(?:\\.|[^"\\])*+"?|'[^']*+'?|[<>]&""")
 _VALUE_PART = r"""\\.|\$[({][^(){}'"\\]*+[)}]|[^\s'"\\`({]"""
 _ASSIGNMENTS = re.compile(rf"""(?:\w+=(?:{_VALUE_PART}|'[^']*'|"(?:{_VALUE_PART}|\s)*")*\s+)*""")
 _NOT_A_PROGRAM = re.compile(r"\(|\w+=|(?:exec|eval|command|[.!])\s")
+
+
+def effective_procfile(dockerfile: str, read_file: Callable[[], str]) -> str:
+    """Return the Procfile that a Dockerfile asks for, with its default release command. A missing file reads as ""."""
+    if PROCFILE_LABEL not in (lines := dockerfile.splitlines()):
+        return ""
+    text = read_file()
+    default = next((each.partition("=")[2] for each in lines if each.startswith(f"{RELEASE_LABEL}=")), "").strip()
+    if default.startswith('"'):
+        default = re.sub(r'\\([\\"$])', r"\1", default[1:].removesuffix('"'))
+    has_release = any(each.partition(":")[0].strip().lower() == "release" for each in text.split("\n"))
+    return f"{text}\nrelease: {default}" if default and not has_release else text
 
 
 def read_procfile(text: str) -> dict[str, str]:

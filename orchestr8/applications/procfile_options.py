@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orchestr8.api.application import WorkerSpec
 from orchestr8.applications.objects import PROCFILE_PREFIX, SpecEdit
 from orchestr8.applications.procfile import read_procfile, shell_script
+from orchestr8.applications.procfile_workers import is_worker
 from orchestr8.applications.release_request import ReleaseRequest
 
 
@@ -19,6 +20,7 @@ class ProcfileOptions(msgspec.Struct, frozen=True):
     release_command: str | None
     env: dict[str, str]
     workers: tuple[WorkerSpec, ...]
+    warnings: tuple[str, ...] = ()
 
     def add_to(self, request: ReleaseRequest) -> ReleaseRequest:
         """The request's own release command and workers take precedence."""
@@ -32,16 +34,26 @@ class ProcfileOptions(msgspec.Struct, frozen=True):
 
 
 def procfile_options(text: str, name_worker: Callable[[str], str], running: Iterable[WorkerSpec]) -> ProcfileOptions:
-    """Raises BadRequest."""
+    """A process that is already a worker stays one, whatever its name and command. Raises BadRequest."""
     commands = read_procfile(text)
     live = {each.name: each for each in running}
-    workers, env = [], {}
+    workers, env, skipped = [], {}, []
     for process in sorted(commands.keys() - {"web", "release"}):
-        # Workers inherit the application's variables, so a rollback restores their commands with the image.
         name = name_worker(process)
+        if name not in live and not is_worker(process, commands[process]):
+            skipped.append(process)
+            continue
+        # Workers inherit the application's variables, so a rollback restores their commands with the image.
         variable = f"{PROCFILE_PREFIX}{process.upper().replace('-', '_')}"
         env[variable] = shell_script(commands[process])
         command = ("sh", "-c", f'eval "${{{variable}:-sleep inf}}"')
         if (worker := live.get(name, WorkerSpec(name))).command != command:
             workers.append(replace(worker, command=command))
-    return ProcfileOptions(commands.get("release"), env, tuple(workers))
+    return ProcfileOptions(commands.get("release"), env, tuple(workers), tuple(map(_skip_warning, skipped)))
+
+
+def _skip_warning(process: str) -> str:
+    return (
+        f"the Procfile's `{process}` is not started, because it may be a one-off command. "
+        f"If it should run all the time, rename it to `{process}-worker`"
+    )

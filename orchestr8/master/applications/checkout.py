@@ -18,7 +18,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, BuildParams, ImageDetails
 from orchestr8.api.images.loaded_image import LoadedImage
-from orchestr8.api.operation import NOTE
+from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.build_objects import build_inputs_digest
@@ -121,7 +121,11 @@ def _read_procfile(session: ReleaseSession, text: str) -> ProcfileOptions:
     """A copy gets no new worker, because production may have kept that worker out of its copies."""
     seen = ObservedApplication(session.view, session.namespace, session.name)
     options = procfile_options(text, partial(object_name, session.name), seen.spec.workers)
-    return replace(options, workers=()) if find_copy(session.view, session.namespace) else options
+    if find_copy(session.view, session.namespace):
+        return replace(options, workers=())
+    for each in options.warnings:
+        session.run.print(WARNING, each)
+    return options
 
 
 async def _prepare_project(

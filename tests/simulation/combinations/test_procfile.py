@@ -32,6 +32,10 @@ def test_push_migrates_and_adds_workers_also_under_a_new_leader(perform):
         await cluster.wait_for("the release has ended", lambda: not owner.unfinished())
         assert variables("wiki-mail")["PROCFILE_MAIL"] == "exec send" and owner.version("wiki") is version
 
+        push(f"{release}mail: send\nseed: fill")
+        assert "`seed` is not started" in (await owner.attempt("source sync wiki")).output
+        assert variables("wiki-seed") is None
+
         push(f"{release}mail: other\nclock: tick", "500")
         await cluster.fail("source sync wiki")
         assert variables("wiki-mail")["PROCFILE_MAIL"] == "exec send" and variables("wiki-clock") is None

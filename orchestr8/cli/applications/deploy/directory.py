@@ -14,9 +14,10 @@ from orchestr8.cli.applications.builds.secrets import build_secret_files, read_b
 from orchestr8.cli.applications.deploy.application import container_release, deploy_application
 from orchestr8.cli.applications.deploy.lookup import ApplicationLookup, directory_name, is_project
 from orchestr8.cli.applications.deploy.origin import commit_id, directory_origin
+from orchestr8.cli.applications.deploy.procfile import with_procfile
 from orchestr8.cli.applications.deploy.request import BuildFlags, DeployRequest, check_container, check_project
 from orchestr8.cli.applications.deploy.source_options import restore_options, upload_source
-from orchestr8.cli.applications.deploy.starter import ensure_dockerfile, with_procfile
+from orchestr8.cli.applications.deploy.starter import ensure_dockerfile
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.workloads.applications import LiveApplication
 from orchestr8.cli.transport.cluster import Cluster

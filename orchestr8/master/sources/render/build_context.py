@@ -24,7 +24,7 @@ from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
 from orchestr8.api.images.names import InvalidImageName
-from orchestr8.applications.procfile import PROCFILE_LABEL
+from orchestr8.applications.procfile import effective_procfile
 from orchestr8.compose import COMPOSE_FILE_NAMES
 from orchestr8.errors import BadRequest
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderError
@@ -105,8 +105,9 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext | None
     with archive.open("rb") as written:
         digest = hashlib.file_digest(written, "sha256").hexdigest()
     listing = [(each[len(prefix) :], tree.entries[each].mode, tree.entries[each].blob) for each in paths]
-    procfile = f"{prefix}Procfile"
-    uses_procfile = dockerfile_path == f"{prefix}Dockerfile" and PROCFILE_LABEL in text.splitlines()
+    procfile, path = "", f"{prefix}Procfile"
+    if dockerfile_path == f"{prefix}Dockerfile":
+        procfile = effective_procfile(text, lambda: _read_text(tree, path) if path in tree.entries else "")
     return PackedContext(
         digest=f"sha256:{digest}",
         size_bytes=archive.stat().st_size,
@@ -116,7 +117,7 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext | None
         rewrite=dockerfile.required_rewrite(),
         details=dockerfile.details(),
         commit_args=commit_args,
-        procfile=_read_text(tree, procfile) if uses_procfile and procfile in tree.entries else "",
+        procfile=procfile,
     )
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8 import limits
 from orchestr8.applications.git_release import GitBuild
-from orchestr8.applications.procfile import PROCFILE_LABEL
+from orchestr8.applications.procfile import PROCFILE_LABEL, RELEASE_LABEL
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.sources.render.build_context import ARCHIVE, FILE_BYTES
@@ -60,6 +60,11 @@ async def test_only_a_dockerfile_that_declares_it_gets_the_commit(repository, li
 async def test_procfile_is_read_only_for_a_dockerfile_with_the_label(repository, label, expected):
     repository.commit({"web/Dockerfile": DOCKERFILE + label.encode(), "web/Procfile": b"release: migrate"})
     assert (await pack(repository, "web"))[0].procfile == expected
+
+
+async def test_default_release_command_needs_no_procfile(repository):
+    repository.commit({"Dockerfile": DOCKERFILE + f'{PROCFILE_LABEL}\n{RELEASE_LABEL}="migrate"'.encode()})
+    assert (await pack(repository))[0].procfile.strip() == "release: migrate"
 
 
 async def test_branches_match_any_of_the_patterns(repository):
