@@ -2,62 +2,184 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator
 
-from orchestr8.applications.starter.instructions import NO_COMMAND, install_lines, server_lines
+from orchestr8.applications.procfile import shell_script
+from orchestr8.applications.starter.instructions import NO_COMMAND, argument_lines, debian_lines, server_lines
+from orchestr8.applications.starter.node import asset_stage, has_build
 from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.python_application import (
+    Application,
+    find_applications,
+    import_root,
+    only_application,
+    start_command,
+)
+from orchestr8.applications.starter.python_dependencies import (
+    PLAIN_PATH,
+    Dependencies,
+    find_dependencies,
+    find_manifest,
+    is_package,
+    pyproject_table,
+)
+from orchestr8.applications.starter.python_django import DjangoProject, asgi_application, django_lines, find_django
+from orchestr8.applications.starter.python_frameworks import DJANGO, SERVER_LIBRARIES
 from orchestr8.applications.starter.versions import base_image
 from orchestr8.errors import BadRequest
 
-_INSTALLS = {
-    "uv.lock": "uv sync --active --inexact --locked --no-cache --no-dev --no-install-project",
-    "poetry.lock": "poetry install --no-cache --no-root --only main",
-    "pdm.lock": "pdm sync --no-self --prod",
-    "Pipfile.lock": "pipenv install --deploy",
-    "requirements.txt": "pip install -r requirements.txt",
-    "pyproject.toml": "pip install .",
-}
+_PORT = 8000
+_PYTHON_COMMAND = re.compile(r"(?im)^web *:.*\b(?:python[0-9.]*|gunicorn|uvicorn|daphne|hypercorn|waitress|uv|flask)\b")
+_NODE_COMMAND = re.compile(r"(?im)^web *: *(?:\w+=\S* +)*+(?:node|npm|npx|pnpm|yarn)\b[^;&\n]*$")
+_NODE_SERVER = re.compile(r'"(express|fastify|koa|hono|next|nuxt|@nestjs/core)" *:')
+_NOT_A_FRONT_END = {"static", "staticfiles", "vendor", "docs", "tests", "e2e", "examples"}
+_DEVELOPMENT_COMMAND = re.compile(r"\brunserver|\b(?:flask|quart) (?:\S+ ){0,6}run\b|\bfastapi dev\b")
+_DEVELOPMENT_CALL = re.compile(r"\b(?:app|application|socketio|bottle)\.run\(|\breload *= *True|\bserve\(\)")
+_FIXED_PORT = re.compile(r"(?:(?:--port|\.port)[ =]|(?:-b|--bind)[ =]?[\w.\[\]:]*:|daphne .*-p )([1-9][0-9]{3})\b")
 
 
 def is_python(project: Project) -> bool:
-    return bool(project.first(*_INSTALLS))
+    """A Node.js project or a static site may have Python's files only for its tools."""
+    if not find_manifest(project):
+        return False
+    if not project.first("package.json", "index.html") or _PYTHON_COMMAND.search(project.read("Procfile")):
+        return True
+    if _NODE_COMMAND.search(project.read("Procfile")):
+        return False
+    return bool(find_applications(project) or find_django(project))
 
 
 def python_lines(project: Project, web: str) -> Iterator[str]:
-    """``web`` is the Procfile's command, or ""."""
-    lock = project.first(*_INSTALLS)
-    tool = _INSTALLS[lock].split()[0]
-    manifests = sorted(filter(project.has, {lock, "pyproject.toml", "Pipfile"}))
-    declared = "\n".join(map(project.read, manifests))
+    """``web`` is the Procfile's command, or "". Raises BadRequest."""
+    dependencies, django = find_dependencies(project), find_django(project)
+    command, roots = _start_command(project, django, web)
+    if (front_end := _find_front_end(project, web)) is not None:
+        yield from asset_stage(project, front_end)
+    yield f"FROM {_base_image(project)}"
+    yield from debian_lines(dependencies.debian_packages)
+    libraries = [each for program, each in SERVER_LIBRARIES.items() if program in command]
+    if django and django.has_static_files:
+        libraries.append("whitenoise")
+    yield from _install_lines(project, dependencies, libraries, has_data=bool(django))
+    if front_end is not None:
+        yield "# The Python application must serve these files.\nCOPY --from=assets --chown=1000:1000 /app ."
+    if is_package(project):
+        yield "RUN pip install --no-deps --editable ."
+    search_path = ":".join(dict.fromkeys(posixpath.join("/app", each).rstrip("/") for each in roots))
+    yield f"ENV PYTHONPATH={search_path} FORWARDED_ALLOW_IPS=*" + " UVICORN_HOST=0.0.0.0" * ("uvicorn" in web)
+    if django:
+        yield from django_lines(project, django)
+        if django.has_static_files and "collectstatic" not in command:
+            command = f"{django.collect_command} && {shell_script(command)}"
+    yield from server_lines(command, int(port[1]) if (port := _FIXED_PORT.search(command)) else _PORT)
+
+
+def _base_image(project: Project) -> str:
     stated = {each: project.read(each) for each in (".python-version", "runtime.txt")}
-    for each in manifests:
-        if found := re.search(
-            r"""(?m)^(?:requires-python|python|python_version) *= *["'](.*)["']""", project.read(each)
-        ):
-            stated[each] = found[1]
-    yield f"FROM {base_image('python', '3.13', project, stated)}\nENV PIP_NO_CACHE_DIR=1 PYTHONUNBUFFERED=1"
-    yield "RUN python -m venv /opt/venv" + ("" if tool == "pip" else f" && pip install {tool}")
-    yield "ENV VIRTUAL_ENV=/opt/venv PATH=/opt/venv/bin:$PATH FORWARDED_ALLOW_IPS=*"
-    web = web or _server(project)
-    install = _INSTALLS[lock]
-    if (server := web.split()[0]) in ("gunicorn", "uvicorn"):  # this keeps a locked version
-        install += f" && pip install {server}"
-    needs_source = lock == "pyproject.toml" or re.search(r"(?m)^[-.]|workspace|\bpath *=|dynamic", declared)
-    yield from install_lines([] if needs_source else manifests, install)
-    if project.has("manage.py") and "whitenoise" in declared.lower():
-        yield "RUN python manage.py collectstatic --no-input"
-    yield from server_lines(web, 8000)
+    if stated[".python-version"].strip() in ("latest", "system"):
+        del stated[".python-version"]
+    for key in ("python_version", "requires-python", "python"):
+        for file in ("Pipfile", "pyproject.toml", "pylock.toml"):
+            if found := re.search(rf"""(?m)^{re.escape(key)} *= *["']([^"'\n]*)""", project.read(file)):
+                stated.setdefault(file, found[1])
+    return base_image("python", "3.13", project, stated)
 
 
-def _server(project: Project) -> str:
-    is_candidate = re.compile(r"(?!test)(?:\w+|\w+/(?:wsgi|main|app))\.py").fullmatch
-    for path in sorted(filter(is_candidate, project.walk("", 1)), key=len):
-        if found := re.search(
-            r"(?m)^(\w+)(?:: \w+)? *= *(?:\w+\.)?(FastAPI|Flask|get_wsgi_application)\(", project.read(path)
-        ):
-            options = (
-                "uvicorn --host 0.0.0.0 --port $PORT" if found[2] == "FastAPI" else "gunicorn --bind :$PORT --threads 4"
+def _install_lines(project: Project, found: Dependencies, libraries: list[str], *, has_data: bool) -> Iterator[str]:
+    """Copying the manifests first keeps the dependencies cached when only the code changes."""
+    # The user's own ignore file may let their environment overwrite ours.
+    is_exposed = project.has(".dockerignore") and ".venv" not in project.read(".dockerignore")
+    environment = "/opt/venv" if is_exposed or project.has(".containerignore") else "/app/.venv"
+    yield from argument_lines(project.build_args)
+    yield "ENV PIP_NO_CACHE_DIR=1 PYTHONUNBUFFERED=1"
+    if found.tool:
+        yield f"RUN pip install {found.tool}"
+    directories = " ".join(("/app", *["/opt/venv"] * (environment == "/opt/venv"), *["/data"] * has_data))
+    yield f"RUN mkdir -p {directories} && chown 1000:1000 {directories}\nUSER 1000:1000\nWORKDIR /app"
+    yield f"RUN python -m venv {environment}\nENV HOME=/tmp VIRTUAL_ENV={environment} PATH={environment}/bin:$PATH"
+    if found.tool == "uv":
+        yield "ENV UV_NO_CACHE=1 UV_NO_SYNC=1 UV_PROJECT_ENVIRONMENT=$VIRTUAL_ENV UV_PYTHON=$VIRTUAL_ENV/bin/python"
+    if "version" in str(pyproject_table(project, "project").get("dynamic")):  # the build has no .git
+        yield "ARG SETUPTOOLS_SCM_PRETEND_VERSION=0 PDM_BUILD_SCM_VERSION=0"
+    source = "COPY --chown=1000:1000 . ."
+    for directory in sorted(set(map(posixpath.dirname, found.manifests))):
+        files = " ".join(each for each in found.manifests if posixpath.dirname(each) == directory)
+        yield f"COPY --chown=1000:1000 {files} {directory or '.'}/"
+    yield from () if found.manifests else [source]
+    # pip keeps a version that the project has locked.
+    yield f"RUN {found.install}" + f" && pip install {' '.join(libraries)}" * bool(libraries)
+    yield from [source] if found.manifests else ()
+
+
+def _start_command(project: Project, django: DjangoProject | None, web: str) -> tuple[str, list[str]]:
+    """Return the command, and the directories from which it imports."""
+    roots = [django.root if django else "", "", *["src"] * project.has("src/")]
+    *preparation, server = re.split("(&&|;)", re.sub(r" --reload(?!\S)", "", web))
+    if web and not _is_development_server(project, server):
+        return "".join((*preparation, server)), roots
+    candidates = find_applications(project)
+    if django:
+        asgi = asgi_application(project, django)
+        candidates = [each for each in candidates if each.framework.name != DJANGO.name or not asgi]
+        candidates += [asgi] if asgi else []
+    if web:
+        candidates = [each for each in candidates if each.path in server] or candidates
+        if len(candidates) != 1:
+            raise BadRequest("the Procfile's `web` starts a development server, so use gunicorn or uvicorn there")
+        project.warnings.append("the Procfile's `web` starts a development server, which the Dockerfile replaces")
+    if not candidates:
+        raise BadRequest(f"no Python web application was found: {NO_COMMAND}")
+    application = only_application(project, candidates)
+    root = _application_root(project, django, application)
+    command = start_command(application, root)
+    if not django:
+        _warn_about_data(project, application)
+        if application.name and _expects_own_directory(project, root):
+            preparation += (f"{' ' * bool(preparation)}cd /app/{root} ", "&&")
+    return (f"{''.join(preparation)} {shell_script(command)}" if preparation else command), [root, *roots]
+
+
+def _application_root(project: Project, django: DjangoProject | None, application: Application) -> str:
+    if not (django and application.framework.name == DJANGO.name):
+        return import_root(project, application.path)
+    source = posixpath.join(django.root, "src")
+    return source if application.path.startswith(f"{source}/") and "src." not in django.settings_module else django.root
+
+
+def _expects_own_directory(project: Project, root: str) -> bool:
+    return bool(root) and any(project.has(f"{root}/{each}") > project.has(each) for each in ("static/", "templates/"))
+
+
+def _is_development_server(project: Project, command: str) -> bool:
+    script = re.search(r"\bpython[0-9.]* +(?:-u +)?(?:-m +([\w.]+)|(\S+\.py))", command)
+    text = project.read(script[2] or script[1].replace(".", "/") + ".py") if script else ""
+    has_real_server = re.search(r"waitress|gevent|eventlet|gunicorn|sanic", text)
+    return bool(_DEVELOPMENT_COMMAND.search(command) or (_DEVELOPMENT_CALL.search(text) and not has_real_server))
+
+
+def _warn_about_data(project: Project, application: Application) -> None:
+    if "sqlite" in project.read(application.path):
+        project.warnings.append("a SQLite database is lost with each pod unless its directory is a --volume")
+    if config := project.first("alembic.ini", "migrations/alembic.ini"):
+        command = "alembic upgrade head" if config == "alembic.ini" else "flask db upgrade"
+        if "release:" not in project.read("Procfile"):
+            project.warnings.append(f"no migrations run until a Procfile has a line such as `release: {command}`")
+
+
+def _find_front_end(project: Project, web: str) -> str | None:
+    """Return the directory of the Node.js project that builds the assets."""
+    directories = [posixpath.dirname(each) for each in project.walk("", 3) if f"/{each}".endswith("/package.json")]
+    directories = [each for each in directories if _NOT_A_FRONT_END.isdisjoint(each.split("/"))]
+    for each in () if web else directories:
+        path = posixpath.join(each, "package.json")
+        if server := _NODE_SERVER.search(project.read(path)):
+            raise BadRequest(
+                f"it has a Python server, and {path} has {server[1]}, "
+                "so deploy them from separate directories, or choose one with `web: COMMAND` in a Procfile"
             )
-            return f"{options} {path.removesuffix('.py').replace('/', '.')}:{found[1]}"
-    raise BadRequest(NO_COMMAND)
+    built = [each for each in directories if (not each or PLAIN_PATH.fullmatch(each)) and has_build(project, each)]
+    if built[1:] and built[0]:
+        raise BadRequest(f"both {built[0]} and {built[1]} have assets to build, so write a Dockerfile")
+    return next(iter(built), None)

@@ -1,0 +1,47 @@
+"""The recognized Python frameworks. To add one, add a row here and a project to the starter tool in tests/tools."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Server(NamedTuple):
+    """Commands for an application object and for a function that returns one. They may use {module}, {name}, {path}."""
+
+    command: str
+    factory_command: str = ""
+
+
+class Framework(NamedTuple):
+    """``constructors`` create the application. Without any, it is a script that contains ``script_marker``."""
+
+    name: str
+    server: Server
+    constructors: tuple[str, ...] = ()
+    script_marker: str = ""
+
+
+_GUNICORN = "gunicorn --bind :$PORT"
+_UVICORN = "uvicorn --host 0.0.0.0 --port $PORT"
+_WSGI = Server(f"{_GUNICORN} --threads 4 {{module}}:{{name}}", f"{_GUNICORN} --threads 4 '{{module}}:{{name}}()'")
+ASGI = Server(f"{_UVICORN} {{module}}:{{name}}", f"{_UVICORN} --factory {{module}}:{{name}}")
+_AIOHTTP = f"{_GUNICORN} --worker-class aiohttp.GunicornWebWorker"
+_STREAMLIT = "streamlit run {path} --server.port $PORT --server.headless true --server.fileWatcherType none"
+
+DJANGO = Framework("Django", _WSGI, ("get_wsgi_application",))
+FRAMEWORKS = (
+    DJANGO,
+    Framework("Flask", _WSGI, ("Flask",)),
+    Framework("Bottle", _WSGI, ("Bottle",)),
+    Framework("Falcon", _WSGI, ("falcon.App",)),
+    Framework("FastAPI", ASGI, ("FastAPI",)),
+    Framework("Starlette", ASGI, ("Starlette",)),
+    Framework("Litestar", ASGI, ("Litestar",)),
+    Framework("Quart", ASGI, ("Quart",)),
+    Framework("Sanic", ASGI, ("Sanic",)),
+    Framework("FastHTML", ASGI, ("fast_app", "FastHTML")),
+    Framework("aiohttp", Server(f"{_AIOHTTP} {{module}}:{{name}}"), ("web.Application",)),
+    Framework("Streamlit", Server(_STREAMLIT), script_marker="import streamlit"),
+)
+# The programs of a start command that a project often leaves out of its dependencies.
+SERVER_LIBRARIES = {"gunicorn": "gunicorn", "uvicorn": "uvicorn wsproto"}  # wsproto serves WebSockets
