@@ -8,10 +8,10 @@ from orchestr8.applications.procfile import read_procfile
 from orchestr8.applications.starter.node import node_lines
 from orchestr8.applications.starter.project import Project
 from orchestr8.applications.starter.python import is_python, python_lines
-from orchestr8.applications.starter.static import static_lines
+from orchestr8.applications.starter.static import check_site, plain_site, static_lines
 from orchestr8.errors import BadRequest
 
-_OTHER_TOOLS = ("Gemfile", "composer.json", "index.php", "go.mod", "Cargo.toml", "pom.xml", "mix.exs", "bun.lock")
+_OTHER_TOOLS = ("Gemfile", "composer.json", "index.php", "go.mod", "Cargo.toml", "pom.xml", "mix.exs", "deno.json")
 _IGNORED = (
     *(".git", "**/.env", "**/.env.*", ".venv", "venv", "**/__pycache__", "**/node_modules", "*.sqlite3"),
     *("Dockerfile", ".dockerignore"),
@@ -33,8 +33,11 @@ def compose_starter(project: Project) -> Starter:
         lines = python_lines(project, web)
     elif project.has("package.json"):
         lines = node_lines(project, web)
-    elif project.first("index.html", "public/index.html") and not any(x.endswith(".py") for x in project.walk("", 1)):
-        lines = static_lines("." if project.has("index.html") else "public", "=404")
+    elif other := project.first("package.json5", "package.yaml"):
+        raise BadRequest(f"{other} is not supported, so convert it to package.json")
+    elif site := plain_site(project):
+        check_site(project, site)
+        lines = static_lines(site)
     else:
         raise BadRequest("it has no requirements.txt, pyproject.toml or package.json, and is not a static site")
     dockerfile = "\n".join(lines) + "\n"
