@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.tools.starter.images import hide_hybrid_cgroups
 from tests.tools.starter.trial import Trial, run_trial
 
 
@@ -27,6 +28,7 @@ def main() -> int:
     parser.add_argument("directories", nargs="*", type=Path)
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="a generated project")
     arguments = parser.parse_args()
+    hide_hybrid_cgroups()
     counts: collections.Counter[str] = collections.Counter()
     for trial in _trials(arguments.directories, arguments.only):
         start = time.monotonic()

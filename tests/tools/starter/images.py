@@ -6,6 +6,7 @@ import fcntl
 import os
 import re
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -39,6 +40,14 @@ RECIPES = [
     (r"nginxinc/nginx-unprivileged:.*", "", _NGINX),
     (r"node:(\d+).*", r"nodejs=\1", _NODE),
 ]
+
+
+def hide_hybrid_cgroups() -> None:
+    """Restart this program in a private mount namespace without the v2 tree that crun rejects, as a lab's hosts do."""
+    tree = Path("/sys/fs/cgroup/unified")
+    if (tree / "cgroup.procs").exists():
+        script = f'umount {tree} && mount -t tmpfs tmpfs {tree} && exec "$@"'
+        os.execvp("unshare", ["unshare", "--mount", "sh", "-c", script, "sh", sys.executable, *sys.orig_argv[1:]])
 
 
 def ensure_image(name: str) -> None:

@@ -86,7 +86,7 @@ def run_trial(trial: Trial) -> Outcome:
         except (_Failed, subprocess.TimeoutExpired) as error:
             return Outcome("failed", str(error))
         finally:
-            subprocess.run([*PODMAN, "rmi", "-i", image, f"{image}-stage"], capture_output=True, check=False)
+            _podman("rmi", "--ignore", "--no-prune", image, *(f"{image}-{each}" for each in range(1, 4)))
 
 
 def download_options() -> list[str]:
@@ -109,17 +109,21 @@ def _build(source: Path, arguments: Mapping[str, str], image: str, log: IO[str])
     if found := re.search(r"(?ms)^COPY <<'EOF' (\S+)\n(.*?)^EOF$", text):  # which older versions of Podman cannot read
         (directory / ".here-document").write_text(found[2])
         text = text.replace(found[0], f"COPY .here-document {found[1]}")
-    command = [*PODMAN, "build", "--layers", "--pull-never", "--force-rm", f"--file={file}", "--ignorefile=/dev/null"]
+    command = [*PODMAN, "build", "--pull-never", "--force-rm", f"--file={file}", "--ignorefile=/dev/null"]
     command += [f"--build-arg={name}={value}" for name, value in arguments.items()]
-    stages = re.split(r"(?m)^(?=FROM )", text)
-    for index, stage in enumerate(stages):
+    finished = ""
+    for index, stage in enumerate(re.split(r"(?m)^(?=FROM )", text)):
         lines = stage.splitlines()
         if last := max((number for number, each in enumerate(lines, 1) if _DOWNLOAD.match(each)), default=0):
             steps = "\n".join(lines[:last])
-            file.write_text("".join(stages[:index]) * ("--from=" in steps) + steps)
-            _run("the installation", [*command, *download_options(), f"--tag={image}-stage", str(directory)], log)
-    file.write_text(text)  # the installation is now in the cache
-    _run("the build", [*_OFFLINE, *command, "--network=host", f"--tag={image}", str(directory)], log)
+            file.write_text(finished * ("--from=" in steps) + steps)
+            options = [*download_options(), "--layers", f"--tag={image}-{index}"]
+            _run("the installation", [*command, *options, str(directory)], log)
+            arguments_so_far = (each for each in lines[:last] if each.startswith("ARG "))
+            lines[:last] = [re.sub(r"FROM \S+", f"FROM {image}-{index}", lines[0]), *arguments_so_far]
+        finished += "".join(f"{each}\n" for each in lines)
+    file.write_text(finished)
+    _run("the build", [*_OFFLINE, *command, "--layers=false", "--network=host", f"--tag={image}", str(directory)], log)
 
 
 def _run(subject: str, command: list[str], log: IO[str]) -> None:
@@ -144,7 +148,7 @@ def _container(options: list[str], log: IO[str]) -> Iterator[str]:
 
 
 def _serve(trial: Trial, image: str, port: int, log: IO[str]) -> Outcome:
-    options = ["--network=none", "--cgroups=disabled", *trial.run_options]
+    options = ["--network=none", "--cgroups=disabled", "--ulimit=host", *trial.run_options]
     options += [f"--env={name}={value}" for name, value in trial.variables.items()]
     if trial.release_command:
         command = [*_OFFLINE, *PODMAN, "run", "--rm", *options, image, "sh", "-c", trial.release_command]
