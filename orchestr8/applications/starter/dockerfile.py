@@ -41,4 +41,7 @@ def compose_starter(project: Project) -> Starter:
     else:
         raise BadRequest("it has no requirements.txt, pyproject.toml or package.json, and is not a static site")
     dockerfile = "\n".join(lines) + "\n"
+    own = project.first("Dockerfile.dockerignore", ".containerignore", ".dockerignore")
+    if own and (missing := [each for each in project.ignore_rules if each not in project.read(own).split()]):
+        project.warnings.append(f"the build may need files that are left out, so add to {own}: {' '.join(missing)}")
     return Starter(dockerfile, "\n".join((*_IGNORED, *project.ignore_rules)) + "\n", project.warnings)

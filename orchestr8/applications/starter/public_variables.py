@@ -42,18 +42,18 @@ def admit_env_files(package: Package, prefixes: tuple[str, ...], *, is_kept: boo
             )
 
 
-def public_arguments(dockerfile: str, variables: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """Return the build arguments for a written Dockerfile, and warnings about the variables that it cannot get."""
+def public_arguments(
+    dockerfile: str, variables: Mapping[str, str], build_args: Mapping[str, str]
+) -> tuple[dict[str, str], list[str]]:
+    """Return all build arguments for a written Dockerfile, and warnings about the values that it cannot get."""
     prefixes = public_prefixes(dockerfile)
-    declared = re.findall(r"(?m)^ARG (\w+)", dockerfile)
-    arguments, warnings = {}, []
-    for name in sorted(each for each in variables if each.startswith(prefixes)):
-        if _LOOKS_SECRET.search(name):
-            warnings.append(f"the build does not get {name}, which looks secret. To publish it, use --build-arg")
-        elif name not in declared:
-            warnings.append(f"the build does not get {name}: add `ARG {name}` to the others in the Dockerfile")
-        else:
-            arguments[name] = variables[name]
+    public = {name: text for name, text in variables.items() if name.startswith(prefixes) and name not in build_args}
+    secret = sorted(filter(_LOOKS_SECRET.search, public))
+    warnings = [f"the build does not get {each}, which looks secret. To publish it, use --build-arg" for each in secret]
+    arguments = {name: text for name, text in public.items() if name not in secret} | dict(build_args)
+    declared = {*re.findall(r"\w+", " ".join(re.findall(r"(?mi)^ARG (.*)", dockerfile)))}
+    for name in sorted(arguments.keys() - declared):
+        warnings.append(f"the build does not get {name}: add `ARG {name}` to the Dockerfile, before the build script")
     return arguments, warnings
 
 

@@ -17,6 +17,7 @@ PODMAN = (
     *("podman", f"--root={STATE}/storage", f"--runroot={STATE}/run", f"--tmpdir={STATE}/tmp"),
     *("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--events-backend=none"),
 )
+RUN_OPTIONS = ("--cgroups=disabled", "--ulimit=nofile=20000:20000", "--ulimit=nproc=4096:4096")  # as in a lab
 CERTIFICATES = "/etc/ssl/host.crt"  # where a download finds this machine's authorities
 _DEBIAN = "localhost/stand-in-debian"
 _NGINX = r"""

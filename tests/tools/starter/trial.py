@@ -28,7 +28,7 @@ from orchestr8.applications.starter.public_variables import public_arguments
 from orchestr8.cli.applications.builds.context import BuildContext
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
 from orchestr8.errors import BadRequest
-from tests.tools.starter.images import CERTIFICATES, PODMAN, STATE, ensure_image
+from tests.tools.starter.images import CERTIFICATES, PODMAN, RUN_OPTIONS, STATE, ensure_image
 
 _REGISTRIES = ("registry.npmjs.org", "registry.yarnpkg.com", "deb.debian.org", "pypi.org", "files.pythonhosted.org")
 _CACHES = ("/root/.npm", "/root/.cache", "/root/.yarn", "/usr/local/share/.cache")
@@ -79,7 +79,7 @@ def run_trial(trial: Trial) -> Outcome:
         if not (source / ".dockerignore").exists():
             (source / ".dockerignore").write_text(starter.dockerignore)
         print(starter.dockerfile, *starter.warnings, sep="\n", file=log)
-        arguments = public_arguments(starter.dockerfile, trial.variables)[0] | dict(trial.build_args)
+        arguments = public_arguments(starter.dockerfile, trial.variables, trial.build_args)[0]
         try:
             _build(source, arguments, image, log)
             return _serve(trial, image, int(re.findall(r"(?m)^EXPOSE (\d+)", starter.dockerfile)[-1]), log)
@@ -148,7 +148,7 @@ def _container(options: list[str], log: IO[str]) -> Iterator[str]:
 
 
 def _serve(trial: Trial, image: str, port: int, log: IO[str]) -> Outcome:
-    options = ["--network=none", "--cgroups=disabled", "--ulimit=host", *trial.run_options]
+    options = ["--network=none", *RUN_OPTIONS, *trial.run_options]
     options += [f"--env={name}={value}" for name, value in trial.variables.items()]
     if trial.release_command:
         command = [*_OFFLINE, *PODMAN, "run", "--rm", *options, image, "sh", "-c", trial.release_command]
