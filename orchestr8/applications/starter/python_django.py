@@ -103,7 +103,7 @@ def django_lines(project: Project, django: DjangoProject) -> Iterator[str]:
         yield _STATIC_SETTINGS
     if has_sqlite:  # a file in any other directory may be on a volume of the user's
         yield _SQLITE_SETTINGS.replace("DIRECTORIES", repr(sorted({"/app", f"/app/{django.root}".rstrip("/")})))
-    yield f"EOF\nRUN cat /opt/settings.py >> {django.settings_file}"
+    yield f"EOF\nRUN chmod u+w {django.settings_file} && cat /opt/settings.py >> {django.settings_file}"
     if django.has_static_files and "Manifest" in django.settings:
         names = sorted(set(_REQUIRED_VARIABLE.findall(django.settings)) - {"DJANGO_SETTINGS_MODULE"})
         values = "".join(f"{each}={_placeholder(each)} " for each in names)

@@ -13,7 +13,7 @@ from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.project import Project
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
 from orchestr8.errors import BadRequest
-from tests.tools.starter.images import CERTIFICATES, PODMAN, RECIPES, STATE, ensure_image
+from tests.tools.starter.images import CERTIFICATES, PODMAN, RECIPES, RUN_OPTIONS, STATE, ensure_image
 from tests.tools.starter.trial import Trial, download_options
 
 # conda-forge writes the directory of the installation into scripts and into the compiler's options.
@@ -22,6 +22,7 @@ COPY prefix /opt/python
 RUN old=$(grep -om1 '/[^ "]*/prefix' /opt/python/bin/pip) && rm -rf /opt/python/compiler_compat \
   && grep -rlIF "$old" /opt/python/bin /opt/python/lib/python3*/_sysconfig* | xargs sed -i "s|$old|/opt/python|g"
 ENV PATH=/opt/python/bin:$PATH PIP_CERT={CERTIFICATES} SSL_CERT_FILE={CERTIFICATES} REQUESTS_CA_BUNDLE={CERTIFICATES}
+ENV PIP_COMPILE=0 PIP_DISABLE_PIP_VERSION_CHECK=1
 """
 RECIPES.append((r"python:([\d.]+)-slim", r"python=\1", _PYTHON))
 
@@ -167,7 +168,7 @@ def _generate(name: str, recipe: _Recipe) -> Path:
     shutil.rmtree(parent := STATE / "python-projects" / name, ignore_errors=True)
     for each in (parent, tools := STATE / "python-tools"):
         each.mkdir(parents=True, exist_ok=True)
-    options = [f"--volume={parent}:/out", f"--volume={tools}:/tools", "--workdir=/out", "--cgroups=disabled"]
+    options = [f"--volume={parent}:/out", f"--volume={tools}:/tools", "--workdir=/out", *RUN_OPTIONS]
     options.append(f"--env=LIBRARIES=six==1.16.0 {recipe.libraries}")
     script = "\n".join((_INSTALL_TOOLS, _GENERATORS[recipe.generator], recipe.script))
     command = [*PODMAN, "run", "--rm", *download_options(), *options, f"docker.io/library/{image}", "sh", "-ec", script]
