@@ -29,7 +29,9 @@ class Framework(NamedTuple):
     base_setting: re.Pattern[str] | None = None  # of the path below which a site expects to be served
     public: tuple[str, ...] = ()  # the prefixes of the variables that the build may give to browsers
     variables: str = ""  # for the build and the server
-    adds: str = ""  # a package that the row needs and the project may lack; `{next}` is the framework's major version + 3
+    adds: str = (
+        ""  # a package that the row needs and the project may lack; `{next}` is the framework's major version + 3
+    )
 
 
 def _setting(*names: str) -> re.Pattern[str]:
@@ -153,7 +155,9 @@ FRAMEWORKS = (
     ),
     Framework("parcel", when=re.compile(r"\bparcel build"), site="dist", is_single_page=True),
     _VITE._replace(
-        when=re.compile(r"--ssr\b|\b(?:ssr|lib): *[\"'{t]|\b(?:vike|qwikCity|qwikRouter|honox|analog)\(|\besbuild .*--"),
+        when=re.compile(
+            r"--ssr\b|\b(?:ssr|lib): *[\"'{t]|\b(?:vike|qwikCity|qwikRouter|honox|analog)\(|\besbuild .*--"
+        ),
         refusal="its build has server code or a library, so add a Procfile with the line `web: COMMAND`",
     ),
     _VITE._replace(site="{out}", is_single_page=True),

@@ -23,6 +23,7 @@ _ENTRIES = tuple(
     for suffix in ("js", "mjs", "cjs", "ts")
 )
 _LISTENS = re.compile(r"\.listen\(|\b[sS]erve\(|createServer\(|\bprocess\.env\.PORT\b")
+_STYLES = re.compile(r"(?:npx )?@?(?:tailwindcss|sass|postcss|lessc)\b[^&;]*$")
 _LITERAL = re.compile(r"""(?:(?:path\.)?(?:resolve|join)\([\w.]+, *)?["'`]([^"'`$]*)["'`] *(?:[,})]|\r?$)""")
 
 
@@ -69,6 +70,8 @@ def find_framework(package: Package) -> Framework | None:
 def choose_target(root: Package, web: str) -> Target:
     """``web`` is the Procfile's command, or "". Raises BadRequest."""
     if target := _own_target(root, root, web):
+        if target.site:
+            _check_no_server(root, target.package)
         return target
     members = root.members() or _subprojects(root)
     applications = [each for each in members if "start" in each.scripts or _is_application(each)]
@@ -82,14 +85,14 @@ def choose_target(root: Package, web: str) -> Target:
         raise BadRequest(f"its application is in {applications[0].directory}, so deploy that directory")
     if applications and (target := _own_target(root, applications[0], "")):
         return target
-    if build_script(root) and "tailwind" not in reachable_text(root, "build") and "sass" not in root.dependencies:
-        raise BadRequest(f"the output of its build script is unknown, so {_PROCFILE}")
-    if not root.dependencies.keys() & SERVER_LIBRARIES and (site := plain_site(root.project)):
+    # A site whose build only compiles style sheets is served from where it lies.
+    is_in_place = not build_script(root) or _STYLES.match(root.scripts[build_script(root)])
+    site = plain_site(root.project)
+    if site and is_in_place and not root.dependencies.keys() & {*SERVER_LIBRARIES, "webpack", "react"}:
         return Target(root, site)
-    start = root.scripts.get("start", "")
     if DEVELOPMENT_SERVER.search(reachable_text(root, "start")):
-        raise BadRequest(f"its start script {start[:60]!r} runs a development server, so {_PROCFILE}")
-    raise BadRequest(NO_COMMAND)
+        raise BadRequest(f"its start script {root.scripts['start'][:60]!r} runs a development server, so {_PROCFILE}")
+    raise BadRequest(NO_COMMAND if is_in_place else f"the output of its build script is unknown, so {_PROCFILE}")
 
 
 def build_script(package: Package) -> str:
@@ -99,7 +102,7 @@ def build_script(package: Package) -> str:
 def _own_target(root: Package, package: Package, web: str) -> Target | None:
     script = next((each for each in ("start:prod", "start:production", "start") if package.scripts.get(each)), "")
     steps = resolve(root, package, web or f"npm run {script}") if web or script else []
-    if steps:
+    if steps and steps[-1].package.directory != package.directory:
         package = steps[-1].package
     row = find_framework(package)
     if development := next((each.command for each in steps if _is_development(each)), ""):
@@ -111,6 +114,8 @@ def _own_target(root: Package, package: Package, web: str) -> Target | None:
         if web:
             raise BadRequest(f"its Procfile may start several applications, so {_PROCFILE}, for one of them")
         return None
+    elif steps and re.fullmatch("(?:p?npm|yarn|bun) (?:run )?start", steps[-1].command):
+        pass  # there is no such script
     elif steps and not (row and row.replaces and steps[-1].command.startswith(row.replaces) and _replaces(row, steps)):
         return Target(package, steps=steps)
     elif steps and row and row.server:
@@ -119,6 +124,16 @@ def _own_target(root: Package, package: Package, web: str) -> Target | None:
         return _framework_target(package, row)
     entry = _entry(package)
     return Target(package, steps=[Step(package, "", entry)]) if entry else None
+
+
+def _check_no_server(root: Package, site: Package) -> None:
+    """A site would deploy without the server beside it, unless the user has named the site."""
+    for each in root.members() or _subprojects(root) if site is root else ():
+        if each.manifest.dependencies.keys() & SERVER_LIBRARIES:
+            raise BadRequest(
+                f"it has both a site and a server in {each.directory}, so deploy them from separate directories, or "
+                f"add a Procfile such as `web: cd {each.directory} && npm start` if the server also serves the site"
+            )
 
 
 def _replaces(row: Framework, steps: list[Step]) -> bool:
@@ -227,7 +242,9 @@ def _entry(package: Package) -> str:
     is_site = plain_site(package.project) is not None
     for path in filter(PLAIN_PATH.fullmatch, (each.removeprefix("./") for each in (main, manifest.module, *_ENTRIES))):
         text = package.read(path)
-        is_built = path == main and path.startswith(("dist/", "build/")) and package.dependencies.keys() & SERVER_LIBRARIES
+        is_built = (
+            path == main and path.startswith(("dist/", "build/")) and package.dependencies.keys() & SERVER_LIBRARIES
+        )
         is_plain = package.has(path) and not (is_site or "/" in path or build_script(package) or package.members())
         if is_built or is_plain or _LISTENS.search(text) or (is_bun and "export default" in text and not is_site):
             runs_in_bun = is_bun and (path.endswith(".ts") or "Bun." in text)

@@ -12,12 +12,26 @@ from orchestr8.errors import BadRequest
 
 _DEFAULT_NODE = "24"
 _RELEASE_NAMES = {
-    **{"argon": 4, "boron": 6, "carbon": 8, "dubnium": 10, "erbium": 12, "fermium": 14, "gallium": 16},
-    **{"hydrogen": 18, "iron": 20, "jod": 22, "krypton": 24, "lithium": 26},
+    "argon": 4,
+    "boron": 6,
+    "carbon": 8,
+    "dubnium": 10,
+    "erbium": 12,
+    "fermium": 14,
+    "gallium": 16,
+    "hydrogen": 18,
+    "iron": 20,
+    "jod": 22,
+    "krypton": 24,
+    "lithium": 26,
 }
 _LOCKS = {
-    **{"pnpm-lock.yaml": "pnpm", "yarn.lock": "yarn", "bun.lock": "bun", "bun.lockb": "bun"},
-    **{"package-lock.json": "npm", "npm-shrinkwrap.json": "npm"},
+    "pnpm-lock.yaml": "pnpm",
+    "yarn.lock": "yarn",
+    "bun.lock": "bun",
+    "bun.lockb": "bun",
+    "package-lock.json": "npm",
+    "npm-shrinkwrap.json": "npm",
 }
 _COMPILER = ("g++", "make", "python3")
 # Most of these modules download a binary, and compile one if there is none for the version of Node.js.
@@ -48,7 +62,9 @@ def node_image(package: Package) -> str:
     runtime = "".join(each.version for each in tools(manifest.dev_engines.runtime) if each.name == "node")
     stated[package.path("package.json")] = manifest.volta.get("node") or manifest.engines.get("node") or runtime
     aliases = dict.fromkeys(("node", "stable", "latest", "current", "lts", "lts/*", "lts/latest"), _DEFAULT_NODE)
-    aliases |= {prefix + name: str(number) for name, number in _RELEASE_NAMES.items() for prefix in ("", "lts/", "lts-")}
+    aliases |= {
+        prefix + name: str(number) for name, number in _RELEASE_NAMES.items() for prefix in ("", "lts/", "lts-")
+    }
     return base_image("node", _DEFAULT_NODE, project, stated, aliases)
 
 
@@ -75,7 +91,9 @@ def choose_manager(package: Package) -> Manager:
     if name == "pnpm":
         install = f"pnpm install --{'' if is_locked else 'no-'}frozen-lockfile"
         add = "pnpm add -D" + " --ignore-workspace-root-check" * package.has("pnpm-workspace.yaml")
-        return Manager(name, f"pnpm@{version or max(_pnpm_version(package, text), major_version(engine))}", install, add)
+        return Manager(
+            name, f"pnpm@{version or max(_pnpm_version(package, text), major_version(engine))}", install, add
+        )
     if name == "bun":
         return Manager(name, bun_program(package), "bun install" + " --frozen-lockfile" * is_locked, "bun add -d")
     version = version or _yarn_version(package, text)

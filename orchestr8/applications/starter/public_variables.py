@@ -32,8 +32,9 @@ def admit_env_files(package: Package, prefixes: tuple[str, ...], *, is_kept: boo
         path = package.path(name)
         names = re.findall(r"(?m)^[ \t]*+(?:export )?(\w++) *=", package.read(name))
         public = [each for each in names if each.startswith(prefixes)]
-        is_private = len(public) < len(names)
-        if not (is_private or is_kept) if name == ".env" else not (is_private and is_kept):
+        is_public = len(public) == len(names)
+        # Secrets are often added to .env later, and by convention not to .env.production.
+        if prefixes and (is_public and not is_kept if name == ".env" else is_public or not is_kept):
             package.project.ignore_rules += [f"!{path}"] if names else []
         elif (public or name != ".env") and not {*names} <= {*package.project.variables}:
             package.project.warnings.append(

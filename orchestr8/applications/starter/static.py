@@ -43,9 +43,14 @@ def check_site(project: Project, site: Site) -> None:
     paths = (*project.names(), *project.walk(site.directory, 1))
     if code := next((each for each in paths if each.endswith(_SERVER_CODE)), ""):
         raise BadRequest(f"it has no requirements.txt or package.json, and with {code} it is not a static site")
+    for name in filter(project.has, ("server.js", "app.js", "index.js")):
+        if not site.directory and re.search(r"\.listen\(|createServer\(", project.read(name)):
+            raise BadRequest(f"{name} is a server, so add a package.json with the start script `node {name}`")
     page = project.read(posixpath.join(site.directory, "index.html"))
     if re.search(r"""\A---\r?\n|%PUBLIC_URL%|<%=|\{% |src=["'][^"']{0,200}\.(?:tsx?|jsx)["']""", page):
-        raise BadRequest("its index.html needs a build that is unknown, so deploy the directory with the build's output")
+        raise BadRequest(
+            "its index.html needs a build that is unknown, so deploy the directory with the build's output"
+        )
 
 
 def static_lines(site: Site, stage: str = "") -> Iterator[str]:

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.tools.starter.images import hide_hybrid_cgroups
+from tests.tools.starter.node_projects import node_trials
+from tests.tools.starter.python_projects import python_trials
 from tests.tools.starter.trial import Trial, run_trial
 
 
@@ -18,9 +20,8 @@ def _trials(directories: list[Path], names: list[str]) -> Iterator[Trial]:
     for each in directories:
         yield Trial(re.sub("[^a-z0-9]+", "-", "-".join(each.resolve().parts[-2:]).lower()).strip("-"), each)
     if not directories:
-        from tests.tools.starter.node_projects import node_trials
-
         yield from node_trials(names)
+        yield from python_trials(names)
 
 
 def main() -> int:

@@ -70,7 +70,8 @@ _RECIPES = {
         {"/route": "from-the-library"},
     ),
     "vue-yarn4": _Recipe(
-        f"npx -y create-vue site --router; cp -a site/. .; rm -r site; echo '{_SHOW}' >> src/main.js; {_YARN_4}", "VITE_A"
+        f"npx -y create-vue site --router; cp -a site/. .; rm -r site; echo '{_SHOW}' >> src/main.js; {_YARN_4}",
+        "VITE_A",
     ),
     "sveltekit-npm": _Recipe(
         f"""npx -y sv create . --template minimal --no-types --no-add-ons --no-install

@@ -1,4 +1,4 @@
-"""Write a Dockerfile for a directory that has none, and deploy the Procfile that belongs to it."""
+"""Write a Dockerfile for a directory that has none."""
 
 from __future__ import annotations
 
@@ -6,17 +6,11 @@ import os
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 import click
 
-from orchestr8.api.application import WorkerSpec
 from orchestr8.api.images.builds import DOCKERFILE_NAMES
-from orchestr8.applications.names import object_name
-from orchestr8.applications.procfile import PROCFILE_LABEL
-from orchestr8.applications.procfile_options import procfile_options
-from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.project import FILE_BYTES, Project
 from orchestr8.cli.applications.builds.context import read_text
@@ -73,13 +67,3 @@ def ensure_dockerfile(
         if not os.path.lexists(directory / name):
             (directory / name).write_text(text, encoding="utf-8")
             echo(f"Wrote {directory / name}. It is yours to edit and commit.", err=True)
-
-
-def with_procfile(request: ReleaseRequest, directory: Path, running: Iterable[WorkerSpec]) -> ReleaseRequest:
-    """Add the release command and the new workers."""
-    procfile = directory / "Procfile"
-    dockerfile = directory / "Dockerfile"
-    app = request.application
-    if not (procfile.is_file() and dockerfile.is_file() and PROCFILE_LABEL in read_text(dockerfile).splitlines()):
-        return request
-    return procfile_options(read_text(procfile), partial(object_name, app.name), running).add_to(request)
