@@ -95,7 +95,8 @@ def choose_manager(package: Package) -> Manager:
             name, f"pnpm@{version or max(_pnpm_version(package, text), major_version(engine))}", install, add
         )
     if name == "bun":
-        return Manager(name, bun_program(package), "bun install" + " --frozen-lockfile" * is_locked, "bun add -d")
+        bun = "BUN_INSTALL_CACHE_DIR=/var/cache/bun bun"  # node_modules may link to it, so it must not be in /root
+        return Manager(name, bun_program(package), f"{bun} install" + " --frozen-lockfile" * is_locked, f"{bun} add -d")
     version = version or _yarn_version(package, text)
     if major_version(version) < 2:
         return Manager(name, f"yarn@{version}", "yarn install" + " --frozen-lockfile" * is_locked, "yarn add -D -W")

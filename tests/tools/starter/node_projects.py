@@ -16,7 +16,7 @@ from tests.tools.starter.trial import Trial, download_options
 _VALUE, _SECRET = "value-from-the-build", "never-in-a-page"
 _NPM = "npm install --package-lock-only"
 _YARN_1 = "npm i -g yarn@1; yarn install --ignore-scripts"
-_YARN_4 = "npm i -g @yarnpkg/cli-dist@4; touch yarn.lock; YARN_ENABLE_IMMUTABLE_INSTALLS=0 yarn install --mode=update-lockfile"
+_YARN_4 = "npm i -g @yarnpkg/cli-dist@4; touch yarn.lock; yarn install --no-immutable --mode=update-lockfile"
 _EXPRESS = r"""
 npx -y express-generator --no-view .
 echo "process.on('SIGTERM', () => setTimeout(() => server.close(() => console.log('finished')), 1000));" >> bin/www
@@ -81,8 +81,8 @@ _RECIPES = {
     "astro-pnpm": _Recipe(
         """echo '{"type": "module", "scripts": {"dev": "astro dev", "build": "astro build"}}' > package.json
         npm i -g pnpm; pnpm add --allow-build=esbuild --allow-build=sharp astro @astrojs/node; mkdir -p src/pages
-        echo 'import node from "@astrojs/node"; export default {output: "server", adapter: node({mode: "standalone"})}' \\
-          > astro.config.mjs
+        echo 'import node from "@astrojs/node";
+          export default {output: "server", adapter: node({mode: "standalone"})}' > astro.config.mjs
         echo '<p>Hello</p><script>console.log(import.meta.env.PUBLIC_A)</script>' > src/pages/index.astro""",
         "PUBLIC_A",
     ),
