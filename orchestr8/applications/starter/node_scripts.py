@@ -15,7 +15,7 @@ _STEPS_MAX = 50
 _SCRIPT_CHARACTERS = 4000
 _QUOTED = r"""\\.|"(?:\\.|[^"\\])*+"?|'[^']*+'?"""
 _SEPARATOR = re.compile(rf"{_QUOTED}|\([^()]*+\)|(&&|;)")
-_PREFIX = re.compile(rf"""(?:cross-env +|env +)?((?:\w++=(?:{_QUOTED}|[^\s"'\\])*+ ++)*+)(?:npx +(?!-))?""")
+_PREFIX = re.compile(rf"""(?:cross-env +|env +)?((?:\w++=(?:{_QUOTED}|[^\s"'\\])*+ ++)*+)""")
 _MANAGERS = ("npm", "pnpm", "yarn", "bun", "turbo")
 _SELECTORS = ("-w", "--workspace", "workspace", "-F", "--filter", "--prefix", "-C", "--dir", "--cwd")
 _WATCHERS = (  # each restarts a server that is otherwise the real one
@@ -91,6 +91,8 @@ def _split(package: Package, inherited: str, script: str) -> list[Step]:
         assignments, command = (prefix[1], text[prefix.end() :]) if prefix.end() < len(text) else ("", text)
         if command.startswith("-"):  # an option of env
             assignments, command = "", text
+        if (program := re.match(r"npx +(\S+)", command)) and program[1] in package.dependencies:
+            command = command[program.start(1) :]
         for pattern, replacement in _WATCHERS:
             command = pattern.sub(replacement, command)
         steps.append(Step(package, inherited + assignments, command))

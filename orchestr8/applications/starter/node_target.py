@@ -23,6 +23,9 @@ _ENTRIES = tuple(
     for suffix in ("js", "mjs", "cjs", "ts")
 )
 _LISTENS = re.compile(r"\.listen\(|\b[sS]erve\(|createServer\(|\bprocess\.env\.PORT\b")
+_STARTS_ALL = re.compile(r"turbo |nx run-many|lerna |p?npm (?:\S++ )*?(?:-r|--recursive|--workspaces)\b")
+_MISSING_SCRIPT = re.compile("(?:p?npm|yarn|bun) (?:run )?start")
+_FILE_SERVER = re.compile(r"(?:npx (?:-y |--yes )?)?(?:serve|http-server|sirv)(?![\w-])")
 _STYLES = re.compile(r"(?:npx )?@?(?:tailwindcss|sass|postcss|lessc)\b[^&;]*$")
 _LITERAL = re.compile(r"""(?:(?:path\.)?(?:resolve|join)\([\w.]+, *)?["'`]([^"'`$]*)["'`] *(?:[,})]|\r?$)""")
 
@@ -74,7 +77,7 @@ def choose_target(root: Package, web: str) -> Target:
             _check_no_server(root, target.package)
         return target
     members = root.members() or _subprojects(root)
-    applications = [each for each in members if "start" in each.scripts or _is_application(each)]
+    applications = [each for each in members if "start" in each.scripts or _is_application(each) or _is_server(each)]
     if len(applications) > 1:
         names = ", ".join(each.directory for each in applications[:5])
         raise BadRequest(
@@ -100,26 +103,26 @@ def build_script(package: Package) -> str:
 
 
 def _own_target(root: Package, package: Package, web: str) -> Target | None:
+    """Return None if the package neither starts nor is an application."""
     script = next((each for each in ("start:prod", "start:production", "start") if package.scripts.get(each)), "")
     steps = resolve(root, package, web or f"npm run {script}") if web or script else []
     if steps and steps[-1].package.directory != package.directory:
         package = steps[-1].package
-    row = find_framework(package)
+    row, command = find_framework(package), steps[-1].command if steps else ""
     if development := next((each.command for each in steps if _is_development(each)), ""):
-        if not (row or root.members() or plain_site(root.project)) or (web and not row):
+        if not row and (web or not (root.members() or plain_site(root.project))):
             raise BadRequest(f"{development[:60]!r} runs a development server, so {_PROCFILE}")
         if web:
             root.project.warnings.append("the Procfile's `web` runs a development server, so it is not used")
-    elif steps and re.match(r"turbo |nx run-many|lerna |p?npm .*(?:-r|--recursive|--workspaces)\b", steps[-1].command):
+    elif _STARTS_ALL.match(command):
         if web:
             raise BadRequest(f"its Procfile may start several applications, so {_PROCFILE}, for one of them")
         return None
-    elif steps and re.fullmatch("(?:p?npm|yarn|bun) (?:run )?start", steps[-1].command):
-        pass  # there is no such script
-    elif steps and not (row and row.replaces and steps[-1].command.startswith(row.replaces) and _replaces(row, steps)):
-        return Target(package, steps=steps)
-    elif steps and row and row.server:
-        return Target(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
+    elif row and steps and _replaces(row, steps):
+        if row.server:
+            return Target(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
+    elif command and not _MISSING_SCRIPT.fullmatch(command):
+        return Target(package, steps=steps, framework=row if row and row.server and row.server in command else None)
     if row and not any(map(_is_application, package.members())):  # a workspace's root may hold the dependencies
         return _framework_target(package, row)
     entry = _entry(package)
@@ -138,7 +141,10 @@ def _check_no_server(root: Package, site: Package) -> None:
 
 def _replaces(row: Framework, steps: list[Step]) -> bool:
     """`cd build && node bin/server.js` is already right."""
-    return bool(row.site) or not any(each.command.startswith("cd ") for each in steps)
+    command = steps[-1].command
+    if row.replaces and command.startswith(row.replaces):
+        return not any(each.command.startswith("cd ") for each in steps)
+    return bool(row.site and _FILE_SERVER.match(command))
 
 
 def _is_development(step: Step) -> bool:
@@ -152,6 +158,13 @@ def _is_development(step: Step) -> bool:
 def _is_application(package: Package) -> bool:
     row = find_framework(package)
     return bool(row and not (row.package == "vite" and row.refusal))
+
+
+def _is_server(package: Package) -> bool:
+    """A library can also depend on Express, but it has no script for development that runs it."""
+    return bool(
+        package.manifest.dependencies.keys() & SERVER_LIBRARIES and ("dev" in package.scripts or _entry(package))
+    )
 
 
 def _subprojects(root: Package) -> list[Package]:
@@ -207,7 +220,7 @@ def _base(row: Framework, text: str) -> str:
         if re.search(r"""["'`]/[\w$]""", code):
             _path("base path", code)
         return ""
-    path = re.sub(r"^https?://[^/]*", "", literal[1]).removeprefix(".").strip("/")
+    path = re.sub(r"^https?://[^/]*|#.*", "", literal[1]).removeprefix(".").strip("/")
     if path and not PLAIN_PATH.fullmatch(path):
         raise BadRequest(f"its base path {path[:60]!r} is unclear, so use only letters, digits, dots and hyphens")
     return path and f"/{path}"

@@ -61,7 +61,7 @@ def static_lines(site: Site, stage: str = "") -> Iterator[str]:
     source = f"--from={stage} {posixpath.join('/app', site.directory)}" if stage else site.directory or "."
     front = f"{site.base}/{site.fallback or 'index.html'}"
     yield "FROM nginxinc/nginx-unprivileged:stable-alpine\nCOPY <<'EOF' /etc/nginx/conf.d/default.conf"
-    yield "server {\n  listen 8080;\n  root /site;\n  absolute_redirect off;"
+    yield "types { text/javascript mjs; }\nserver {\n  listen 8080;\n  root /site;\n  absolute_redirect off;"
     yield f"  try_files $uri $uri.html $uri/ {front if site.fallback else '=404'};"
     if site.fallback not in ("", "index.html"):
         yield f"  index index.html {site.fallback};"

@@ -81,6 +81,9 @@ LOCK_9 = {"pnpm-lock.yaml": "lockfileVersion: '9.0'"}
         (angular("browser", outputPath="dist/old"), "/app/dist/old /site"),
         (angular("application", ssr={"entry": "a"}), "exec node dist/shop/server/server.mjs"),
         (package("@nestjs/core", start="nest start"), "exec node dist/main"),
+        (VITE | package("vite", start="npx serve -s dist", build="vite build"), "/app/dist /site"),
+        (package("tsx", start="npx tsx a.ts"), "exec tsx a.ts"),
+        (package(start="npx tsx a.ts"), "exec npx tsx a.ts"),
         (package(start="nodemon app.js"), "exec node app.js"),
         (package(start="cross-env A=1 npm run go -- -v", prego="tsc", go="node x"), "A=1 tsc && A=1 exec node x -v"),
         (package(start="next start -p 4000"), "EXPOSE 4000"),
@@ -117,6 +120,7 @@ def test_the_dockerfile_follows_the_project(files, expected):
         (VITE | {"vite.config.js": "outDir: '.',"}, "choose a directory"),
         (VITE | {"vite.config.js": "base: isLive ? '/shop/' : '/',"}, "base path"),
         (VITE | package("express", "server/", start="node a.js"), "server"),
+        (WORKSPACE | package("express", "apps/api/", dev="tsx watch a.ts"), "several applications"),
         (TWO_APPS, "several applications"),
         (package(fields={"dependencies": {"ui": "workspace:*"}}, start="a"), "workspace's root"),
         ({"index.html": "", "contact.php": ""}, "contact.php"),
@@ -151,6 +155,11 @@ def test_the_server_gets_sigterm_and_decides_the_exit_code(tmp_path, code):
         assert process.stdout.readline() == b"ready\n"
         os.kill(process.pid, signal.SIGTERM)
         assert process.wait(30) == code
+
+
+def test_a_crash_keeps_its_exit_code():
+    command = json.loads(compose_dockerfile(package(start="sh -c 'exit 7'")).rpartition("CMD ")[2])
+    assert subprocess.run(command, check=False).returncode == 7
 
 
 def test_only_public_variables_reach_the_build():
