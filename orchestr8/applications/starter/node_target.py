@@ -23,6 +23,10 @@ _ENTRIES = tuple(
     for suffix in ("js", "mjs", "cjs", "ts")
 )
 _LISTENS = re.compile(r"\.listen\(|\b[sS]erve\(|createServer\(|\bprocess\.env\.PORT\b")
+_STARTS_ALL = re.compile(r"turbo |nx run-many|lerna |p?npm (?:\S++ )*?(?:-r|--recursive|--workspaces)\b")
+_MISSING_SCRIPT = re.compile("(?:p?npm|yarn|bun) (?:run )?start")
+_FILE_SERVER = re.compile(r"(?:npx (?:-y |--yes )?)?(?:serve|http-server|sirv)(?![\w-])")
+_STYLES = re.compile(r"(?:npx )?@?(?:tailwindcss|sass|postcss|lessc)\b[^&;]*$")
 _LITERAL = re.compile(r"""(?:(?:path\.)?(?:resolve|join)\([\w.]+, *)?["'`]([^"'`$]*)["'`] *(?:[,})]|\r?$)""")
 
 
@@ -69,9 +73,11 @@ def find_framework(package: Package) -> Framework | None:
 def choose_target(root: Package, web: str) -> Target:
     """``web`` is the Procfile's command, or "". Raises BadRequest."""
     if target := _own_target(root, root, web):
+        if target.site:
+            _check_no_server(root, target.package)
         return target
     members = root.members() or _subprojects(root)
-    applications = [each for each in members if "start" in each.scripts or _is_application(each)]
+    applications = [each for each in members if "start" in each.scripts or _is_application(each) or _is_server(each)]
     if len(applications) > 1:
         names = ", ".join(each.directory for each in applications[:5])
         raise BadRequest(
@@ -82,14 +88,14 @@ def choose_target(root: Package, web: str) -> Target:
         raise BadRequest(f"its application is in {applications[0].directory}, so deploy that directory")
     if applications and (target := _own_target(root, applications[0], "")):
         return target
-    if build_script(root) and "tailwind" not in reachable_text(root, "build") and "sass" not in root.dependencies:
-        raise BadRequest(f"the output of its build script is unknown, so {_PROCFILE}")
-    if not root.dependencies.keys() & SERVER_LIBRARIES and (site := plain_site(root.project)):
+    # A site whose build only compiles style sheets is served from where it lies.
+    is_in_place = not build_script(root) or _STYLES.match(root.scripts[build_script(root)])
+    site = plain_site(root.project)
+    if site and is_in_place and not root.dependencies.keys() & {*SERVER_LIBRARIES, "webpack", "react"}:
         return Target(root, site)
-    start = root.scripts.get("start", "")
     if DEVELOPMENT_SERVER.search(reachable_text(root, "start")):
-        raise BadRequest(f"its start script {start[:60]!r} runs a development server, so {_PROCFILE}")
-    raise BadRequest(NO_COMMAND)
+        raise BadRequest(f"its start script {root.scripts['start'][:60]!r} runs a development server, so {_PROCFILE}")
+    raise BadRequest(NO_COMMAND if is_in_place else f"the output of its build script is unknown, so {_PROCFILE}")
 
 
 def build_script(package: Package) -> str:
@@ -97,33 +103,48 @@ def build_script(package: Package) -> str:
 
 
 def _own_target(root: Package, package: Package, web: str) -> Target | None:
+    """Return None if the package neither starts nor is an application."""
     script = next((each for each in ("start:prod", "start:production", "start") if package.scripts.get(each)), "")
     steps = resolve(root, package, web or f"npm run {script}") if web or script else []
-    if steps:
+    if steps and steps[-1].package.directory != package.directory:
         package = steps[-1].package
-    row = find_framework(package)
+    row, command = find_framework(package), steps[-1].command if steps else ""
     if development := next((each.command for each in steps if _is_development(each)), ""):
-        if not (row or root.members() or plain_site(root.project)) or (web and not row):
+        if not row and (web or not (root.members() or plain_site(root.project))):
             raise BadRequest(f"{development[:60]!r} runs a development server, so {_PROCFILE}")
         if web:
             root.project.warnings.append("the Procfile's `web` runs a development server, so it is not used")
-    elif steps and re.match(r"turbo |nx run-many|lerna |p?npm .*(?:-r|--recursive|--workspaces)\b", steps[-1].command):
+    elif _STARTS_ALL.match(command):
         if web:
             raise BadRequest(f"its Procfile may start several applications, so {_PROCFILE}, for one of them")
         return None
-    elif steps and not (row and row.replaces and steps[-1].command.startswith(row.replaces) and _replaces(row, steps)):
-        return Target(package, steps=steps)
-    elif steps and row and row.server:
-        return Target(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
+    elif row and steps and _replaces(row, steps):
+        if row.server:
+            return Target(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
+    elif command and not _MISSING_SCRIPT.fullmatch(command):
+        return Target(package, steps=steps, framework=row if row and row.server and row.server in command else None)
     if row and not any(map(_is_application, package.members())):  # a workspace's root may hold the dependencies
         return _framework_target(package, row)
     entry = _entry(package)
     return Target(package, steps=[Step(package, "", entry)]) if entry else None
 
 
+def _check_no_server(root: Package, site: Package) -> None:
+    """A site would deploy without the server beside it, unless the user has named the site."""
+    for each in root.members() or _subprojects(root) if site is root else ():
+        if each.manifest.dependencies.keys() & SERVER_LIBRARIES:
+            raise BadRequest(
+                f"it has both a site and a server in {each.directory}, so deploy them from separate directories, or "
+                f"add a Procfile such as `web: cd {each.directory} && npm start` if the server also serves the site"
+            )
+
+
 def _replaces(row: Framework, steps: list[Step]) -> bool:
     """`cd build && node bin/server.js` is already right."""
-    return bool(row.site) or not any(each.command.startswith("cd ") for each in steps)
+    command = steps[-1].command
+    if row.replaces and command.startswith(row.replaces):
+        return not any(each.command.startswith("cd ") for each in steps)
+    return bool(row.site and _FILE_SERVER.match(command))
 
 
 def _is_development(step: Step) -> bool:
@@ -137,6 +158,13 @@ def _is_development(step: Step) -> bool:
 def _is_application(package: Package) -> bool:
     row = find_framework(package)
     return bool(row and not (row.package == "vite" and row.refusal))
+
+
+def _is_server(package: Package) -> bool:
+    """A library can also depend on Express, but it has no script for development that runs it."""
+    return bool(
+        package.manifest.dependencies.keys() & SERVER_LIBRARIES and ("dev" in package.scripts or _entry(package))
+    )
 
 
 def _subprojects(root: Package) -> list[Package]:
@@ -192,7 +220,7 @@ def _base(row: Framework, text: str) -> str:
         if re.search(r"""["'`]/[\w$]""", code):
             _path("base path", code)
         return ""
-    path = re.sub(r"^https?://[^/]*", "", literal[1]).removeprefix(".").strip("/")
+    path = re.sub(r"^https?://[^/]*|#.*", "", literal[1]).removeprefix(".").strip("/")
     if path and not PLAIN_PATH.fullmatch(path):
         raise BadRequest(f"its base path {path[:60]!r} is unclear, so use only letters, digits, dots and hyphens")
     return path and f"/{path}"
@@ -227,7 +255,9 @@ def _entry(package: Package) -> str:
     is_site = plain_site(package.project) is not None
     for path in filter(PLAIN_PATH.fullmatch, (each.removeprefix("./") for each in (main, manifest.module, *_ENTRIES))):
         text = package.read(path)
-        is_built = path == main and path.startswith(("dist/", "build/")) and package.dependencies.keys() & SERVER_LIBRARIES
+        is_built = (
+            path == main and path.startswith(("dist/", "build/")) and package.dependencies.keys() & SERVER_LIBRARIES
+        )
         is_plain = package.has(path) and not (is_site or "/" in path or build_script(package) or package.members())
         if is_built or is_plain or _LISTENS.search(text) or (is_bun and "export default" in text and not is_site):
             runs_in_bun = is_bun and (path.endswith(".ts") or "Bun." in text)
