@@ -73,6 +73,8 @@ def python_lines(project: Project, web: str) -> Iterator[str]:
         yield from django_lines(project, django)
         if django.has_static_files and "collectstatic" not in command:
             command = f"{django.collect_command} && {shell_script(command)}"
+    else:
+        _warn_about_data(project)
     yield from server_lines(command, int(port[1]) if (port := _FIXED_PORT.search(command)) else _PORT)
 
 
@@ -117,7 +119,10 @@ def _start_command(project: Project, django: DjangoProject | None, web: str) -> 
     """Return the command, and the directories from which it imports."""
     roots = [django.root if django else "", "", *["src"] * project.has("src/")]
     *preparation, server = re.split("(&&|;)", re.sub(r" --reload(?!\S)", "", web))
-    if web and not _is_development_server(project, server):
+    is_simple = not re.search("[&|]", server) and not re.search("['\"(]", "".join(preparation))
+    if web and not _is_development_server(project, server if is_simple else web):
+        if preparation and is_simple and server.strip().partition(" ")[0] in SERVER_LIBRARIES:
+            server = f" {shell_script(server.strip())}"
         return "".join((*preparation, server)), roots
     candidates = find_applications(project)
     if django:
@@ -126,7 +131,7 @@ def _start_command(project: Project, django: DjangoProject | None, web: str) -> 
         candidates += [asgi] if asgi else []
     if web:
         candidates = [each for each in candidates if each.path in server] or candidates
-        if len(candidates) != 1:
+        if len(candidates) != 1 or not is_simple or re.match(r"\s*\w+=", server):
             raise BadRequest("the Procfile's `web` starts a development server, so use gunicorn or uvicorn there")
         project.warnings.append("the Procfile's `web` starts a development server, which the Dockerfile replaces")
     if not candidates:
@@ -134,10 +139,8 @@ def _start_command(project: Project, django: DjangoProject | None, web: str) -> 
     application = only_application(project, candidates)
     root = _application_root(project, django, application)
     command = start_command(application, root)
-    if not django:
-        _warn_about_data(project, application)
-        if application.name and _expects_own_directory(project, root):
-            preparation += (f"{' ' * bool(preparation)}cd /app/{root} ", "&&")
+    if not django and application.name and _expects_own_directory(project, root):
+        preparation += (f"{' ' * bool(preparation)}cd /app/{root} ", "&&")
     return (f"{''.join(preparation)} {shell_script(command)}" if preparation else command), [root, *roots]
 
 
@@ -159,12 +162,15 @@ def _is_development_server(project: Project, command: str) -> bool:
     return bool(_DEVELOPMENT_COMMAND.search(command) or (_DEVELOPMENT_CALL.search(text) and not has_real_server))
 
 
-def _warn_about_data(project: Project, application: Application) -> None:
-    if "sqlite" in project.read(application.path):
-        project.warnings.append("a SQLite database is lost with each pod unless its directory is a --volume")
+def _warn_about_data(project: Project) -> None:
+    sources = (each for each in project.walk("", 2) if each.endswith(".py") and "test" not in each)
+    if path := next(
+        (each for each in sources if re.search(r"sqlite3\.connect|sqlite\S{0,20}:///", project.read(each))), ""
+    ):
+        project.warnings.append(f"{path!r} can use SQLite, whose file is lost with each pod unless it is on a --volume")
     if config := project.first("alembic.ini", "migrations/alembic.ini"):
         command = "alembic upgrade head" if config == "alembic.ini" else "flask db upgrade"
-        if "release:" not in project.read("Procfile"):
+        if not re.search("release:|upgrade", project.read("Procfile")):
             project.warnings.append(f"no migrations run until a Procfile has a line such as `release: {command}`")
 
 

@@ -17,7 +17,7 @@ from orchestr8.errors import BadRequest
 
 _BY_CONSTRUCTOR = {name: framework for framework in FRAMEWORKS for name in framework.constructors}
 _NOT_THE_APPLICATION = re.compile(
-    r"(?:^|/)(?:(?:tests?|docs?|examples?|scripts|migrations|benchmarks|build|dist|pages)/|test_|conftest|\w+_test\.py)"
+    r"^__main__|(?:^|/)(?:(?:tests?|docs?|examples?|scripts|migrations|benchmarks|build|dist|pages)/|test_|conftest|\w+_test\.py)"
 )
 _SERVER_FILES = ("wsgi.py", "asgi.py")
 _ENTRY_FILES = (*_SERVER_FILES, "main.py", "app.py", "application.py", "server.py", "run.py", "streamlit_app.py")
@@ -83,7 +83,7 @@ def import_root(project: Project, path: str) -> str:
     parents = root.split("/")
     if depth := next((index + 1 for index, each in enumerate(parents) if each in packages - siblings), 0):
         return "/".join(parents[: depth - 1])
-    if "" in packages:
+    if "" in packages or path.endswith("/__main__.py"):
         root = posixpath.dirname(root)
     elif packages & siblings - set(parents) and not path.endswith("__init__.py"):
         return root

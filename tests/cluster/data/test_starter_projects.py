@@ -30,7 +30,7 @@ def lab(session_lab_of):
 
 def deploy(lab, name, files):
     """Return the project's shell, and a function that gets a page."""
-    shell, host = Shell(lab, name), f"{name}.localhost"  # a fresh Django project accepts no other name
+    shell, host = Shell(lab, name), f"{name}.test"
     if (fresh := starter_projects() / "projects" / name).exists():
         shutil.copytree(fresh, shell.directory, dirs_exist_ok=True)
     for path, text in (files | {".env": "PASSWORD=secret"}).items():
@@ -41,16 +41,17 @@ def deploy(lab, name, files):
 
 
 def test_django_with_a_procfile(lab):
-    procfile = "release: python manage.py migrate\nclock: echo port $PORT; sleep 1000\n"
+    procfile = "clock: echo port $PORT; sleep 1000\nseed: python manage.py flush --no-input\n"
     files = {"requirements.txt": "django\n", "runtime.txt": "python-3.11", "Procfile": procfile}
     shell, get = deploy(lab, "blog", files)
     assert "The install worked successfully" in get("/")[1]
+    assert get("/static/admin/css/base.css")[0] == 200
     assert shell("orchestr8 logs deploy/blog-clock") == "port 8000\n"
     (shell.directory / "blog/new.py").touch()
     (shell.directory / "Procfile").write_text(procfile.replace("echo port", "cat blog/new.py || exit; echo new"))
-    assert "Applying auth.0001_initial" in shell(
-        "orchestr8 scale deploy/blog-clock --replicas 2; orchestr8 deploy . 2>&1"
-    )
+    output = shell("orchestr8 scale deploy/blog-clock --replicas 2; orchestr8 deploy . 2>&1")
+    assert "No migrations to apply" in output  # the volume has kept the first release's database
+    assert "`seed` is not started" in output and "seed" not in shell("orchestr8 get deployments")
     assert shell("orchestr8 get deploy/blog-clock -o jsonpath={.spec.replicas}").strip() == "2"
     shell("orchestr8 exec deploy/blog-clock -- test -e blog/new.py")
     shell("orchestr8 rollout undo app/blog")

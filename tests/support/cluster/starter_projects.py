@@ -10,7 +10,10 @@ from bundle.downloads import debian_sources
 from tests.install.debian import kept
 
 _PACKAGES = "python3-venv,python3-pip,python-is-python3,npm,nginx-light,ca-certificates"
-_LIBRARIES = ("django==5.2.7", "gunicorn==23.0.0", "fastapi==0.118.0", "uvicorn==0.37.0", "uv==0.8.22")
+_LIBRARIES = (
+    *("django==5.2.7", "gunicorn==23.0.0", "whitenoise==6.11.0"),
+    *("fastapi==0.118.0", "uvicorn==0.37.0", "wsproto==1.2.0", "uv==0.8.22"),
+)
 ENVIRONMENT = (
     "PATH=/usr/local/bin:/usr/bin:/usr/sbin",
     *("PIP_NO_INDEX=1", "PIP_FIND_LINKS=/wheels", "PIP_BREAK_SYSTEM_PACKAGES=1", "UV_FIND_LINKS=/wheels"),

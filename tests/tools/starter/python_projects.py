@@ -13,6 +13,7 @@ from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.project import Project
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
 from orchestr8.errors import BadRequest
+from orchestr8.util.trees import remove_tree
 from tests.tools.starter.images import CERTIFICATES, PODMAN, RECIPES, RUN_OPTIONS, STATE, ensure_image
 from tests.tools.starter.trial import Trial, download_options
 
@@ -27,20 +28,20 @@ ENV PIP_COMPILE=0 PIP_DISABLE_PIP_VERSION_CHECK=1
 RECIPES.append((r"python:([\d.]+)-slim", r"python=\1", _PYTHON))
 
 _INSTALL_TOOLS = """
-for each in uv poetry 'pdm[locked]' pipenv django; do
-  name=${each%[*}; test -e /tools/$name/done && continue
-  python -m venv /tools/$name; /tools/$name/bin/pip install -q "$each"; touch /tools/$name/done
+for each in uv poetry pdm pipenv django; do
+  test -e /tools/$each/done && continue
+  python -m venv /tools/$each; /tools/$each/bin/pip install -q $each; touch /tools/$each/done
 done
 export PATH=$PATH:/tools/uv/bin:/tools/poetry/bin:/tools/pdm/bin:/tools/pipenv/bin:/tools/django/bin
 """
 # Each creates the directory `shop`, with $LIBRARIES and with a library for development only.
 _GENERATORS = {
-    "pip": "mkdir shop; cd shop; python -m venv /v; /v/bin/pip install -q $LIBRARIES; /v/bin/pip freeze >requirements.txt",
+    "pip": "mkdir shop; cd shop; pip install -qt /v $LIBRARIES; pip freeze --path /v >requirements.txt",
     "uv": "uv init --vcs none shop; cd shop; uv add --no-sync $LIBRARIES; uv add --no-sync --dev iniconfig",
     "poetry": "poetry new shop; cd shop; poetry add --lock $LIBRARIES; poetry add --lock --group dev iniconfig",
-    "pdm": "pdm new -n --no-git shop; cd shop; pdm add --no-sync $LIBRARIES; pdm add --no-sync -d iniconfig; rm -r .venv",
+    "pdm": "pdm new -n --no-git shop; cd shop; pdm add --no-sync $LIBRARIES; pdm add --no-sync -d iniconfig",
     "pipenv": "mkdir shop; cd shop; pipenv install $LIBRARIES; pipenv install --dev iniconfig",
-    "pipfile": "mkdir shop; cd shop; echo '[packages]' >Pipfile; pipenv install $LIBRARIES; pipenv install -d iniconfig",
+    "pipfile": "mkdir shop; cd shop; echo '[packages]' >Pipfile; pipenv install $LIBRARIES",
     "pylock": "mkdir shop; cd shop; pip lock -q $LIBRARIES",
     "unlocked": "uv init --vcs none shop; cd shop; uv add --frozen $LIBRARIES",
     "list": "mkdir -p shop/requirements; cd shop; echo '-r requirements/base.txt' >requirements.txt; "
@@ -114,7 +115,9 @@ class _Recipe:
 def _django(generator: str, libraries: str = "", settings: str = "", files: Mapping[str, str] | None = None) -> _Recipe:
     own = {"config/urls.py": _DJANGO_URLS, "config/settings.py": _DJANGO_SETTINGS + settings, "static/site.css": "a{}"}
     pages = {"/": f"{_EXPECTED} 0 users", "/admin/": "Log in"} | ({"/static/index.html": "production"} if files else {})
-    return _Recipe(generator, f"django {libraries}", {**own, **(files or {})}, "django-admin startproject config .", pages)
+    return _Recipe(
+        generator, f"django {libraries}", {**own, **(files or {})}, "django-admin startproject config .", pages
+    )
 
 
 def _module(generator: str, libraries: str, code: str) -> _Recipe:
@@ -156,18 +159,23 @@ def with_release(trial: Trial) -> Trial:
         procfile = effective_procfile(compose_starter(project).dockerfile, lambda: project.read("Procfile"))
     except BadRequest:
         return trial
-    shutil.rmtree(volume := STATE / "volumes" / trial.name, ignore_errors=True)
-    volume.mkdir(parents=True)
+    volume = _empty_directory(STATE / "volumes" / trial.name)
     shutil.chown(volume, 1000)
     options = (*trial.run_options, f"--volume={volume}:/data")
     return dataclasses.replace(trial, release_command=read_procfile(procfile).get("release", ""), run_options=options)
 
 
+def _empty_directory(path: Path) -> Path:
+    if path.exists():
+        remove_tree(path)
+    path.mkdir(parents=True)
+    return path
+
+
 def _generate(name: str, recipe: _Recipe) -> Path:
     ensure_image(image := "python:3.13-slim")
-    shutil.rmtree(parent := STATE / "python-projects" / name, ignore_errors=True)
-    for each in (parent, tools := STATE / "python-tools"):
-        each.mkdir(parents=True, exist_ok=True)
+    parent = _empty_directory(STATE / "python-projects" / name)
+    (tools := STATE / "python-tools").mkdir(exist_ok=True)
     options = [f"--volume={parent}:/out", f"--volume={tools}:/tools", "--workdir=/out", *RUN_OPTIONS]
     options.append(f"--env=LIBRARIES=six==1.16.0 {recipe.libraries}")
     script = "\n".join((_INSTALL_TOOLS, _GENERATORS[recipe.generator], recipe.script))

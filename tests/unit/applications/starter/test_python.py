@@ -101,6 +101,8 @@ def test_needless_steps_are_left_out(files, absent):
         (FLASK | {"Procfile": "web: gunicorn -b 0.0.0.0:5000 app:site"}, "EXPOSE 5000"),
         (FLASK | {"Procfile": "web: flask --app app run --port 5000"}, "exec gunicorn"),
         ({"app.py": "app = Flask(a)\nif b:\n  app.run()", "Procfile": "web: python app.py"}, "exec gunicorn"),
+        ({"shop/__main__.py": API}, " shop.__main__:app"),
+        ({"Procfile": "web: flask db upgrade; gunicorn a:b"}, "upgrade; exec gunicorn a:b"),
         ({"Procfile": "web: uvicorn a:b --reload"}, 'uvicorn a:b"]'),
         (DJANGO, "collectstatic --no-input && exec gunicorn --bind :$PORT --threads 4 shop.wsgi:application"),
         (DJANGO | {"Procfile": "web: ./prepare && python manage.py runserver"}, "./prepare && exec gunicorn"),
@@ -123,6 +125,8 @@ def test_the_start_command_follows_the_source(files, expected):
         ({"app.py": FACTORY.replace("=None", "")}, "add a Procfile"),
         ({"app.py": "app = Flask(a)\napp.run()"}, "starts its own server"),
         ({"Procfile": "web: flask run"}, "development server"),
+        (FLASK | {"Procfile": "web: flask run & celery worker"}, "development server"),
+        (FLASK | {"Procfile": "web: sh -c 'a && flask run'"}, "development server"),
         (FLASK | {"uv.lock": "", "poetry.lock": ""}, "both uv.lock and poetry.lock"),
         (FLASK | {"requirements.txt": "-r ../base.txt"}, "not in the directory"),
         (FLASK | {"pyproject.toml": "a = " + "[" * 10_000}, "not valid TOML"),
@@ -165,7 +169,7 @@ def test_django_gets_its_production_settings_in_a_subdirectory():
 def test_the_added_settings_keep_the_choices_of_the_project(file, middleware, expected):
     added = compose_dockerfile(DJANGO).partition("/opt/settings.py\n")[2].partition("\nEOF")[0]
     settings = {"DATABASES": {"default": {"ENGINE": "sqlite3", "NAME": file}}, "MIDDLEWARE": copy.copy(middleware)}
-    exec(added, settings)  # noqa: S102
+    exec(added, settings)
     assert settings["DATABASES"]["default"]["NAME"] == expected
     assert len(settings["MIDDLEWARE"]) == 1 and settings["STATIC_ROOT"] and settings["ALLOWED_HOSTS"] == ["*"]
 
