@@ -49,7 +49,7 @@ class DjangoProject(NamedTuple):
 
     @property
     def has_static_files(self) -> bool:
-        return "staticfiles" in self.settings and "STATIC_URL" in self.settings
+        return "contrib.staticfiles" in self.settings and "STATIC_URL" in self.settings
 
     @property
     def has_database(self) -> bool:
@@ -95,7 +95,7 @@ def django_lines(project: Project, django: DjangoProject) -> Iterator[str]:
     """Yield the steps that follow the installation."""
     if "node_modules" in django.settings:
         raise BadRequest("Django's settings use files in node_modules, so have a `build` script bundle or copy them")
-    project.warnings.extend(_warnings(django))
+    project.warnings.extend(_warnings(project, django))
     has_sqlite = django.has_database and "sqlite" in django.settings
     yield f"ENV DJANGO_SETTINGS_MODULE={django.settings_module}"
     yield f"COPY <<'EOF' /opt/settings.py\n\nimport os\n{_HOST_SETTINGS}"
@@ -124,16 +124,22 @@ def _placeholder(variable: str) -> str:
 
 def _settings_text(project: Project, file: str) -> str:
     directory = posixpath.dirname(file)
-    text = project.read(file)
-    imported = re.findall(r"(?m)^[ \t]*+from (?:\w*+\.)*+(\w++) import \*", text)
-    files = [posixpath.join(directory, f"{each}.py") for each in imported]
-    if "split_settings" in text or file.endswith("__init__.py"):
-        files = [each for each in project.walk(directory, 1) if each.endswith(".py")]
-    return re.sub(r"(?m)^[ \t]*+#.*", "", "\n".join((*map(project.read, files), text)))
+    files = [file]
+    for each in files:
+        imported = re.findall(r"(?m)^[ \t]*+from (?:\w*+\.)*+(\w++) import \*", project.read(each))
+        paths = dict.fromkeys(posixpath.join(directory, f"{name}.py") for name in imported)
+        files.extend([path for path in paths if path not in files and project.has(path)])
+    if "split_settings" in project.read(file) or file.endswith("__init__.py"):
+        files.extend(each for each in project.walk(directory, 1) if each.endswith(".py"))
+    return re.sub(r"(?m)^[ \t]*+#.*", "", "\n".join(map(project.read, reversed(files))))
 
 
-def _warnings(django: DjangoProject) -> Iterator[str]:
+def _warnings(project: Project, django: DjangoProject) -> Iterator[str]:
     if re.findall(r"(?m)^DEBUG *= *(\w+)", django.settings)[-1:] == ["True"]:
         yield f"Django shows its settings and code to every visitor while DEBUG is True: change {django.settings_file}"
+    if "DATABASE_URL" in project.variables and not re.search(r"(?i)database_url|\.db(?:_url)?\(", django.settings):
+        yield f"Django does not read DATABASE_URL: use dj-database-url for DATABASES in {django.settings_file}"
+    if re.search(r"\bDYNO\b", django.settings) and "DYNO" not in project.variables:
+        yield "Django's settings detect Heroku by the variable DYNO: to use those settings, add `-e DYNO=web`"
     if "MEDIA_ROOT" in django.settings:
         yield "uploads in Django's MEDIA_ROOT need a --volume, and a view that serves them"

@@ -174,6 +174,20 @@ def test_the_added_settings_keep_the_choices_of_the_project(file, middleware, ex
     assert len(settings["MIDDLEWARE"]) == 1 and settings["STATIC_ROOT"] and settings["ALLOWED_HOSTS"] == ["*"]
 
 
-def test_django_in_debug_mode_gets_a_warning():
-    (warning,) = compose_starter(Project(FilesInMemory(DJANGO | {"shop/settings.py": "DEBUG = True"}))).warnings
-    assert "DEBUG" in warning
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (DJANGO | {"shop/settings.py": "DEBUG = True\nA = env.db()"}, "DEBUG"),
+        (DJANGO, "does not read DATABASE_URL"),
+        (FLASK | {"config.py": "URL = 'sqlite:///a.db'"}, "lost with each pod"),
+        (FLASK | {"migrations/alembic.ini": ""}, "release: flask db upgrade"),
+    ],
+)
+def test_risky_settings_get_a_warning(files, expected):
+    (warning,) = compose_starter(Project(FilesInMemory(files), variables=["DATABASE_URL"])).warnings
+    assert expected in warning
+
+
+def test_python_source_is_not_published_as_a_static_site():
+    with pytest.raises(BadRequest):
+        compose_dockerfile(PIP | {"index.html": "", "server.py": "import http.server"})
