@@ -14,9 +14,10 @@ from orchestr8.cli.applications.builds.secrets import build_secret_files, read_b
 from orchestr8.cli.applications.deploy.application import container_release, deploy_application
 from orchestr8.cli.applications.deploy.lookup import ApplicationLookup, directory_name, is_project
 from orchestr8.cli.applications.deploy.origin import commit_id, directory_origin
+from orchestr8.cli.applications.deploy.procfile import with_procfile
 from orchestr8.cli.applications.deploy.request import BuildFlags, DeployRequest, check_container, check_project
 from orchestr8.cli.applications.deploy.source_options import restore_options, upload_source
-from orchestr8.cli.applications.deploy.starter import ensure_dockerfile, with_procfile
+from orchestr8.cli.applications.deploy.starter import ensure_dockerfile
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.workloads.applications import LiveApplication
 from orchestr8.cli.transport.cluster import Cluster
@@ -59,7 +60,14 @@ def _deploy_container(
     release = container_release(cluster, request, directory_name(directory), origin)
     build = _build_request(release.application.name, directory, request.build)
     if request.build.dockerfile in (None, "", "Dockerfile"):
-        ensure_dockerfile(directory, is_confirmed=request.build.write_dockerfile, dry_run=sender.is_dry)
+        app = release.application
+        ensure_dockerfile(
+            directory,
+            is_confirmed=request.build.write_dockerfile,
+            dry_run=sender.is_dry,
+            build_args=build.args,
+            variables={*app.env, *(app.env_file or ()), *app.secret_env, *app.databases},
+        )
         release = with_procfile(release, directory, live.spec.workers if live else ())
     source = upload_source(directory, origin, request, build.name)
     release = replace(release, source=source, change_cause=describe_commit(directory))
