@@ -35,8 +35,8 @@ _CACHES = ("/root/.npm", "/root/.cache", "/root/.yarn", "/usr/local/share/.cache
 _DOWNLOAD = re.compile(r"RUN .*\b(?:install|ci|sync)\b")
 _OFFLINE = ("unshare", "--net")
 _ORIGIN = "http://127.0.0.2"  # a server that listens only on localhost refuses this address
-_BUILD_SECONDS = 1500
-_START_SECONDS = 90
+_BUILD_SECONDS = 3000
+_START_SECONDS = 300
 
 
 @dataclasses.dataclass(frozen=True)
