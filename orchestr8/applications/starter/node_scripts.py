@@ -49,8 +49,8 @@ def resolve(root: Package, package: Package, script: str) -> list[Step]:
 
 def reachable_text(package: Package, name: str) -> str:
     """Return a script with all those that it mentions, however they are called: `run-p build:*`, for example."""
-    texts, unvisited = [], dict(package.scripts)
-    names = [name]
+    texts: list[str] = []
+    names, unvisited = [name], dict(package.scripts)
     while names and len(texts) < _STEPS_MAX:
         texts.append(text := unvisited.pop(names.pop(), "")[:_SCRIPT_CHARACTERS])
         for call in re.findall(r"\b(?:run-[ps]|npm-run-all|concurrently|p?npm|yarn|bun) ([^&;|]*)", text):
@@ -67,7 +67,7 @@ def shell_text(steps: list[Step]) -> str:
         if package.directory != directory:
             directory = package.directory
             parts.append(f"cd {shlex.quote(f'/app/{directory}')} && PATH=$PWD/node_modules/.bin:$PATH")
-        is_program = not re.search(r"[;&|()]|^exec ", re.sub(rf"{_QUOTED}|[<>]&|\$\([^()]*+\)", "", command))
+        is_program = not re.search(r"[;&|()\n]|^exec ", re.sub(rf"{_QUOTED}|[<>]&|\$\([^()]*+\)", "", command))
         parts.append(f"{assignments}{'exec ' * (is_program and index == len(steps))}{command}")
     return " && ".join(parts)
 
