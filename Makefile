@@ -221,9 +221,13 @@ starter-projects: venv
 	@.ci/packages mmdebstrap debian-archive-keyring
 	@$(BIN)/python -m tests.support.cluster.starter_projects
 
-.PHONY: fleet-packages
+# Only the slow tests run the whole fleet. APPLICATIONS=NAME,... downloads a part of it.
+.PHONY: fleet-packages whole-fleet-packages
 fleet-packages: debian-packages
-	@$(BIN)/python -m tests.fleet.setup
+	@$(BIN)/python -m tests.fleet.setup --quick
+
+whole-fleet-packages: debian-packages
+	@$(BIN)/python -m tests.fleet.setup $(if $(APPLICATIONS),--applications=$(APPLICATIONS))
 
 .tmp/haproxy-%: | venv
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@

@@ -15,6 +15,7 @@ from tests.cluster.api import until
 from tests.cluster.lab import Lab
 from tests.cluster.lab.empty_host import EmptyHost
 from tests.fleet import reports
+from tests.fleet.applications import APPLICATIONS
 from tests.fleet.fleet import HOSTS, SPARE_HOST, Fleet, open_fleet
 from tests.fleet.record import Fate, Kind
 from tests.support.backup.intruder import next_second, wreck_bucket
@@ -70,7 +71,8 @@ def survive_an_intruder(fleet: Fleet) -> None:
         seconds=600,
         step=3,
     )
-    fleet["bakery"].run("database list-backups db", quiet=True)  # uploads the WAL of those minutes
+    if "bakery" in fleet.names:
+        fleet["bakery"].run("database list-backups db", quiet=True)  # uploads the WAL of those minutes
     _wait_for_a_random_moment(fleet)
     hosts = [each.name for each in {*cluster.masters, *cluster.workers}]
     lost_at = _cut_power(fleet, *hosts)
@@ -136,7 +138,7 @@ def _check_loss(fleet: Fleet, disaster: str, lost_at: float, restore_seconds: fl
 def main() -> None:
     from tests.fleet.steps import deploy, take
 
-    with Lab(HOSTS, registry=True) as lab, open_fleet(lab) as fleet:
+    with Lab(HOSTS, registry=True) as lab, open_fleet(lab, APPLICATIONS) as fleet:
         deploy(fleet)
         for step in (*(lose_a_host, bring_the_host_back) * int(sys.argv[1]), run_a_drill, survive_an_intruder):
             take(fleet, step)

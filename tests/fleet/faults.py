@@ -140,18 +140,20 @@ def service_has_the_wrong_port(fleet: Fleet) -> Iterator[Expected]:
 
 
 def policy_blocks_the_proxy(fleet: Fleet) -> Iterator[Expected]:
+    florist = fleet["florist"]
     fleet.shell(f"echo '{_DENY_ALL}' | orchestr8 apply -f -")
-    yield Expected(fleet["florist"], "SiteDown", "florist.example.test")
-    fleet["florist"].run("delete networkpolicy/closed")
+    yield Expected(florist, "SiteDown", "florist.example.test")
+    florist.run("delete networkpolicy/closed")
 
 
 def port_443_is_closed(fleet: Fleet) -> Iterator[Expected]:
+    forge = fleet["forge"]
     rules = (
         "table inet fault { chain in { type filter hook input priority -10; tcp dport 443 reject with tcp reset; }; }"
     )
     for each in fleet.cluster.workers:
         each.run(["nft", rules])
-    yield Expected(fleet["forge"], "SiteDown", "refuses connections", ("bakery", "blog", "florist"))
+    yield Expected(forge, "SiteDown", "refuses connections", fleet.names)
     for each in fleet.cluster.workers:
         each.run(["nft", "delete table inet fault"])
 
@@ -160,7 +162,7 @@ def host_dies(fleet: Fleet) -> Iterator[Expected]:
     forge = fleet["forge"]
     (server,) = (each for each in forge.list_pods() if each["metadata"]["name"].startswith("server"))
     fleet.cluster.lab[server["spec"]["nodeName"]].power_off()
-    yield Expected(forge, "PodsUnavailable", server["spec"]["nodeName"], ("bakery", "blog", "florist"))
+    yield Expected(forge, "PodsUnavailable", server["spec"]["nodeName"], fleet.names)
     fleet.cluster.repair()
 
 

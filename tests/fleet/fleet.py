@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -16,7 +16,7 @@ from tests.cluster.lab.images import push
 from tests.cluster.lab.inside import entered
 from tests.cluster.lab.lab import CLIENT_ADDRESS, REGISTRY, REGISTRY_HOST
 from tests.fleet import images
-from tests.fleet.applications import APPLICATIONS
+from tests.fleet.applications import QUICK_APPLICATIONS
 from tests.fleet.applications.application import Application
 from tests.fleet.shell import Shell
 from tests.support.backup.minio_server import MinioServer
@@ -28,29 +28,43 @@ HOSTS = (*_MASTERS, SPARE_HOST)
 _PAUSE_SECONDS, _SHORT_PAUSE_SECONDS = 3, 0.5
 _MIRROR = f'{{"spec":{{"registries":[{{"prefix":"docker.io","mirrors":["{REGISTRY}"]}}]}}}}'
 
+Chosen = Sequence[type[Application]]
+
+
+class NotChosen(LookupError):
+    """A step needs an application that this fleet lacks. It must find that out before it changes anything."""
+
 
 class Fleet:
-    def __init__(self, cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack) -> None:
+    def __init__(self, cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack, chosen: Chosen) -> None:
         self.cluster, self.bucket, self.shell = cluster, bucket, Shell(cluster)
-        self.applications = [each(self.shell, cleanup) for each in APPLICATIONS]
+        self.applications = [each(self.shell, cleanup) for each in chosen]
         self.recovery_key = cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
         self.alerts = cleanup.enter_context(Webhook(CLIENT_ADDRESS).serving())
         self.viewer_kubeconfig = cluster.lab.directory / "viewer.kubeconfig"
 
     def __getitem__(self, name: str) -> Application:
-        return next(each for each in self.applications if each.name == name)
+        if name not in self.names:
+            raise NotChosen(f"{name} is not among the chosen applications")
+        return self.applications[self.names.index(name)]
 
-    def for_each(self, action: Callable[[Application], object], among: Iterable[Application] = ()) -> list:
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(each.name for each in self.applications)
+
+    def for_each(self, action: Callable[[Application], object], among: Iterable[Application] | None = None) -> list:
         """Do the same with every application at once, and return the results."""
-        with ThreadPoolExecutor() as threads:
-            return list(threads.map(action, among or self.applications))
+        with ThreadPoolExecutor(len(self.applications)) as threads:
+            return list(threads.map(action, self.applications if among is None else among))
 
     def write(self) -> None:
         """Write a row and a file to every application. Each must succeed."""
         self.for_each(Application.write_each_kind)
 
     @contextmanager
-    def writing(self, among: Iterable[Application] = (), pause_seconds: float = _PAUSE_SECONDS) -> Iterator[None]:
+    def writing(
+        self, among: Iterable[Application] | None = None, pause_seconds: float = _PAUSE_SECONDS
+    ) -> Iterator[None]:
         """Keep writing to every application, or reading one that has no data. A write that succeeds counts."""
         stop = threading.Event()
 
@@ -101,7 +115,7 @@ class Fleet:
 
 
 @contextmanager
-def open_fleet(lab: Lab) -> Iterator[Fleet]:
+def open_fleet(lab: Lab, chosen: Chosen) -> Iterator[Fleet]:
     """Start an empty cluster, a mirror of Docker Hub and a locked bucket. This thread joins their network."""
     with ExitStack() as cleanup:
         cleanup.enter_context(entered(lab.segment))
@@ -109,12 +123,14 @@ def open_fleet(lab: Lab) -> Iterator[Fleet]:
         bucket = cleanup.enter_context(MinioServer(lab.directory / "minio", lab))
         cluster.start_masters()
         cluster.start_workers()
-        yield start_fleet(cluster, bucket, cleanup)
+        yield start_fleet(cluster, bucket, cleanup, chosen)
 
 
-def start_fleet(cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack) -> Fleet:
+def start_fleet(
+    cluster: Cluster, bucket: MinioServer | None, cleanup: ExitStack, chosen: Chosen = QUICK_APPLICATIONS
+) -> Fleet:
     """Give a running cluster its mirror of Docker Hub. This thread must be in the lab's network."""
-    lab, fleet = cluster.lab, Fleet(cluster, bucket, cleanup)
+    lab, fleet = cluster.lab, Fleet(cluster, bucket, cleanup, chosen)
     for host in lab.hosts:
         host.write("/etc/timezone", "Etc/UTC\n")  # Debian 13 has none, but Compose files still mount it
     registry.start(lab)

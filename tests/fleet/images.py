@@ -22,7 +22,7 @@ from tests.install.debian import kept
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _DEBIAN = """
 debian() {
-  echo "$SOURCES" | mmdebstrap --quiet --variant=essential --keyring=/usr/share/keyrings --include=$2 bookworm $1 -
+  echo "$SOURCES" | mmdebstrap --quiet --variant=essential --keyring=/usr/share/keyrings --include=$2 RELEASE $1 -
   rm -rf $1/dev/* $1/usr/share/doc $1/usr/share/locale $1/usr/share/man $1/var/cache/*
 }
 mkdir layers
@@ -47,29 +47,29 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
   initdb --username "$POSTGRES_USER" --pwfile /tmp/password
   echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
   echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
-  echo "create database $POSTGRES_DB" | postgres --single postgres
+  echo "create database \\"$POSTGRES_DB\\"" | postgres --single postgres
 fi
 exec "$@"
 """
 
 
-def downloaded(name: str, script: str, *arguments: str) -> Path:
-    """Return the directory in which `make fleet-packages` has run the shell script.
+def downloaded(name: str, script: str, *arguments: str, release: str = "bookworm") -> Path:
+    """Return the directory in which `make whole-fleet-packages` has run the shell script.
 
-    Each directory that the script leaves in `layers` becomes a layer. `debian DIRECTORY PACKAGE,...` adds Debian 12,
-    and $PYTHON can import the tests' modules.
+    Each directory that the script leaves in `layers` becomes a layer. `debian DIRECTORY PACKAGE,...` adds Debian's
+    ``release``, and $PYTHON can import the tests' modules.
     """
 
-    command = ["sh", "-ec", _DEBIAN + script + _PACK, name, *arguments]
+    command = ["sh", "-ec", _DEBIAN.replace("RELEASE", release) + script + _PACK, name, *arguments]
 
     def make(directory: Path) -> None:
         print(f"preparing {name} for the fleet", flush=True)
         directory.mkdir()
-        sources = "\n".join(debian_sources("bookworm"))
+        sources = "\n".join(debian_sources(release))
         environment = os.environ | {"PYTHON": sys.executable, "PYTHONPATH": str(ROOT), "SOURCES": sources}
         subprocess.run(command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, check=True)
 
-    return kept(f"fleet-{name}", command, make, "fleet-packages")
+    return kept(f"fleet-{name}", command, make, "whole-fleet-packages")
 
 
 def assemble(name: str, layers: Sequence[Path], scripts: dict[str, str], **config: object) -> images.Image:
@@ -80,7 +80,9 @@ def assemble(name: str, layers: Sequence[Path], scripts: dict[str, str], **confi
 
 def databases() -> list[images.Image]:
     """Return the default images of `database create`. A Compose project also runs that of PostgreSQL."""
-    files = database_images.read_files(database_images.with_libraries([Path("/usr/bin/setpriv")]))
+    root = (ROOT / ".tmp/postgresql").resolve()  # Prefect needs the extension pg_trgm
+    programs = database_images.with_libraries([Path("/usr/bin/setpriv"), root / "lib/pg_trgm.so"])
+    files = database_images.read_files([*programs, *root.glob("share/extension/pg_trgm*")])
     files["usr/local/bin/docker-entrypoint.sh"] = (_POSTGRES_ENTRYPOINT.encode(), 0o755)
     config = {
         "Entrypoint": ["docker-entrypoint.sh"],
@@ -94,6 +96,10 @@ def databases() -> list[images.Image]:
         _finish(postgres, "library/postgres:18-trixie", [], config),
         _finish(database_images.build("mariadb:1"), "library/mariadb:11.8", [], {}),
     ]
+
+
+def valkey() -> images.Image:
+    return _finish(database_images.build("valkey:1"), "valkey/valkey:9.0", [], {})
 
 
 def _finish(top: images.Image, name: str, below: Sequence[Path], changes: dict[str, object]) -> images.Image:

@@ -14,6 +14,7 @@ from tests.fleet.markers import MARKERS, find_secrets, spellings
 
 Place = tuple[str, str]  # its name, and the text found there
 _OWN_CREDENTIALS = ("git login", "alert channel", "backup target", "recovery key")
+_GENERATED = "-service-password-"  # in the name of a Secret that a template has asked for
 _FILES = ("", ".env", "prod.env", "token.txt", ".git/config", "settings.ini", "compose.yaml", "Dockerfile", "missing")
 _ABOUT_THE_CLUSTER = (
     *("status", "status -o json", "doctor", "history -A --limit 9999", "timeline -A --limit 9999 -o json", "audit"),
@@ -36,7 +37,8 @@ def find_leaks(fleet: Fleet) -> list[str]:
     places.append(("a viewer's export", fleet.shell(as_viewer, quiet=True)))
     leaks = [f"{kind} in {name}" for name, text in places for kind in find_secrets(secrets, text)]
     exported = find_secrets(secrets, fleet.shell("orchestr8 export - --for-kubernetes", quiet=True))
-    assert "Compose variable" in exported, "the applications' own Secrets belong in the export"
+    own = {"Compose variable"} & MARKERS.keys() | {kind for kind in secrets if _GENERATED in kind}
+    assert own <= set(exported), "the applications' own Secrets belong in the export"
     return leaks + [f"{kind} in an export for someone else" for kind in exported if kind in _OWN_CREDENTIALS]
 
 
@@ -47,10 +49,12 @@ def _list_secrets(fleet: Fleet) -> dict[str, str]:
         "backup target": max(fleet.bucket.credentials.values(), key=len),
     }
     for each in fleet.cluster.api.items("/api/v1/secrets"):
-        for key in each.get("data", {}).keys() & {"DATABASE_PASSWORD", "tls.key"}:
+        keys = {"value"} if _GENERATED in each["metadata"]["name"] else {"DATABASE_PASSWORD", "tls.key"}
+        for key in each.get("data", {}).keys() & keys:
             longest_line = max(base64.b64decode(each["data"][key]).decode().splitlines(), key=len)
             secrets[f"{key} of {each['metadata']['name']}"] = longest_line[-24:]
-    assert sum(kind.startswith("DATABASE_PASSWORD") for kind in secrets) >= 2
+    assert sum(kind.startswith("DATABASE_PASSWORD") for kind in secrets) >= len({"bakery", "blog"} & {*fleet.names})
+    assert any(_GENERATED in kind for kind in secrets) or "tracker" not in fleet.names
     return secrets | MARKERS
 
 
@@ -112,4 +116,4 @@ def _read_images(fleet: Fleet, secrets: dict[str, str]) -> Iterator[Place]:
             script = f"podman image inspect {name}; cd $(podman image mount {name})/app; grep -rhoaF {patterns} ."
             yield f"image {name}", host.run(["sh", "-ec", f"{script} || [ $? = 1 ]; podman image umount {name}"]).stdout
             searched.add(name)
-    assert len(searched) >= 2, searched
+    assert len(searched) >= len({"bakery", "florist"} & {*fleet.names}), searched

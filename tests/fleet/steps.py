@@ -83,11 +83,7 @@ def roll_back_and_change_an_option(fleet: Fleet) -> None:
 
 
 def upgrade(fleet: Fleet) -> None:
-    def release_newest(application: Application) -> None:
-        application.version = application.versions[-1]
-        application.release()
-
-    fleet.for_each(release_newest, [each for each in fleet.applications if len(each.versions) > 1])
+    fleet.for_each(lambda each: each.upgrade(), [each for each in fleet.applications if len(each.versions) > 1])
 
 
 def _release_next_edition(application: Application) -> None:
@@ -132,6 +128,22 @@ def rewind_the_blog(fleet: Fleet) -> None:
 
 def rewind_the_florist(fleet: Fleet) -> None:
     _rewind(fleet, fleet["florist"])
+
+
+def rewind_the_wiki(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["wiki"])
+
+
+def rewind_the_tracker(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["tracker"])
+
+
+def rewind_the_handbook(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["handbook"])
+
+
+def rewind_the_flows(fleet: Fleet) -> None:
+    _rewind(fleet, fleet["flows"])
 
 
 def _rewind(fleet: Fleet, application: Application, archived: str = "") -> None:
@@ -239,7 +251,8 @@ def _is_trial(volume: dict) -> bool:
 def _gather_volumes(fleet: Fleet) -> str:
     """Move all volumes to the worker that has a directory, which cannot move. Return the other worker."""
     volumes = _list_volumes(fleet)
-    (filled,) = {each["node"] for each in volumes if each["storageClass"] == "host-directory"}
+    directories = {each["node"] for each in volumes if each["storageClass"] == "host-directory"}
+    (filled,) = directories or {fleet.cluster.workers[0].name}
     (emptied,) = (each.name for each in fleet.cluster.workers if each.name != filled)
     for each in volumes:
         if each["node"] == emptied:
@@ -262,7 +275,8 @@ def _back_up(fleet: Fleet) -> dict[tuple[Application, Kind], float]:
     )
     reports.check_backups(fleet, min(saved.values()))
     fleet.write()
-    saved[fleet["bakery"], Kind.ROW] = _wait_for_archive(fleet["bakery"], "db")
+    if "bakery" in fleet.names:
+        saved[fleet["bakery"], Kind.ROW] = _wait_for_archive(fleet["bakery"], "db")
     return saved
 
 
@@ -304,6 +318,10 @@ STEPS: list[tuple[Step, bool]] = [
     (rewind_the_forge, False),
     (rewind_the_blog, False),
     (rewind_the_florist, False),
+    (rewind_the_wiki, False),
+    (rewind_the_tracker, False),
+    (rewind_the_handbook, False),
+    (rewind_the_flows, False),
     (drain, False),
     (move_the_volumes_and_drain, False),
     (uncordon, False),

@@ -6,22 +6,29 @@ import pytest
 
 from tests.cluster.api import until
 from tests.fleet import faults, steps
+from tests.fleet.applications import APPLICATIONS, QUICK_APPLICATIONS
 from tests.fleet.fleet import HOSTS, open_fleet
 from tests.fleet.leaks import find_leaks
 from tests.fleet.markers import marker
 from tests.fleet.record import Fate, Kind
 
 pytestmark = [
+    pytest.mark.program("DokuWiki", "ran its main job", "as a template: keeps pages and media"),
     pytest.mark.program("Gitea", "ran its main job", "as a Compose project: keeps issues and attachments"),
+    pytest.mark.program("MediaWiki", "ran its main job", "as a template: keeps pages and uploads"),
     pytest.mark.program("Next.js", "ran its main job", "without a Dockerfile: builds and serves a new project"),
+    pytest.mark.program("Prefect", "ran its main job", "as a template: keeps variables, and its worker takes a run"),
+    pytest.mark.program("Redmine", "ran its main job", "as a template: keeps issues and attachments"),
     pytest.mark.program("Wagtail", "ran its main job", "from git: keeps redirects and documents"),
     pytest.mark.program("WordPress", "ran its main job", "as an image: keeps posts and media"),
 ]
 
 
 @pytest.fixture(scope="module")
-def fleet(session_lab_of):
-    with session_lab_of(*HOSTS, registry=True) as lab, open_fleet(lab) as opened:
+def fleet(session_lab_of, request):
+    is_slow = any(each.path == request.path and each.get_closest_marker("slow") for each in request.session.items)
+    chosen = request.config.getoption("--applications", None) or (APPLICATIONS if is_slow else QUICK_APPLICATIONS)
+    with session_lab_of(*HOSTS, registry=True) as lab, open_fleet(lab, chosen) as opened:
         steps.deploy(opened)
         yield opened
 

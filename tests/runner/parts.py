@@ -144,7 +144,14 @@ SYSTEM = (
         slow_setup=("previous-root", "newest-libraries"),
         load=4,  # its slow tests send requests at a fixed rate, which overwhelms hosts that are short of CPU time
     ),
-    Part("fleet", 40, tests=("tests/fleet",), setup=(*_PROGRAMS, "fleet-packages"), load=4),  # it builds real projects
+    Part(
+        "fleet",
+        75,
+        tests=("tests/fleet",),
+        setup=(*_PROGRAMS, "fleet-packages"),
+        slow_setup=("whole-fleet-packages",),
+        load=4,  # it builds real projects
+    ),
     Part("masters", 20, tests=("tests/cluster",), ignored=_OWN_CLUSTERS, marker="three_masters"),
     Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django", "starter-projects")),
     Part("faults", 20, tests=_cluster("faults", "raft", "runtime"), niceness=-8),

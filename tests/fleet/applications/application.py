@@ -46,8 +46,8 @@ class Application:
     # -- for each application to define -------------------------------------------------------------
 
     @classmethod
-    def download(cls) -> Path:
-        """Return the directory with its packages, from ``images.downloaded``."""
+    def download(cls) -> Path | list[Path]:
+        """Return the directory with its packages, or one for each version, from ``images.downloaded``."""
         raise NotImplementedError
 
     def images(self) -> list[Image]:
@@ -83,6 +83,10 @@ class Application:
         """Run `orchestr8 COMMAND` in its namespace."""
         before, dashes, after = command.partition(" -- ")
         return self.shell(f"orchestr8 {before} -n {self.namespace}{dashes}{after}", **options)
+
+    def upgrade(self) -> None:
+        self.version = self.versions[-1]
+        self.release()
 
     def change_an_option(self) -> None:
         """Change a variable, which must leave the version and the edition as they are."""

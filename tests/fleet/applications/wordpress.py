@@ -39,12 +39,11 @@ eval(getenv('WORDPRESS_CONFIG_EXTRA'));
 defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
 require_once ABSPATH . 'wp-settings.php';
 """
-_SCRIPTS = {
-    "usr/local/bin/docker-entrypoint.sh": _ENTRYPOINT,
+APACHE_FOREGROUND = {
     "usr/local/bin/apache2-foreground": "#!/bin/sh\n. /etc/apache2/envvars\nmkdir -p $APACHE_RUN_DIR\n"
-    "exec apache2 -DFOREGROUND\n",
-    "usr/src/wp-config.php": _SETTINGS,
+    "exec apache2 -DFOREGROUND\n"
 }
+_SCRIPTS = {"usr/local/bin/docker-entrypoint.sh": _ENTRYPOINT, "usr/src/wp-config.php": _SETTINGS} | APACHE_FOREGROUND
 _OFFLINE = "define('WP_HTTP_BLOCK_EXTERNAL', true); define('DISABLE_WP_CRON', true);"
 
 
