@@ -53,6 +53,7 @@ class Version:
     drops_columns: bool = False
     pages: dict[str, int] = field(default_factory=dict)  # the paths whose status is not 200
     crashes_after: int = 0  # this many direct requests
+    warm_up_seconds: float = 0  # the delay of the first direct request
     has_started: bool = False
     migrations: int = 0  # how often its release command has started
     is_rolled_back: bool = False  # the owner has gone back from it, and does not ask for it again
@@ -192,6 +193,8 @@ class Programs:
                 if app.pages_served == app.version.crashes_after:
                     app.kill(1)
                     return
+                if app.pages_served == 1 and app.version.warm_up_seconds:
+                    await trio.sleep(app.version.warm_up_seconds)
                 status = app.version.pages.get(path, 200) if await self.handle(app, "") == OK else 500
                 app.write("stdout", f"{status} for {path}\n".encode())
                 head = f"HTTP/1.0 {status} \r\nContent-Type: text/html\r\n\r\n"

@@ -73,6 +73,14 @@ def test_each_kind_of_application_stops_flaws(perform, app, projects):
     perform(story, projects)
 
 
+def test_page_that_is_slow_only_at_first_is_compared(perform):
+    async def story(owner):
+        owner.version("wiki").warm_up_seconds = 8
+        assert "breaks wiki.default.test/: 200 before, 500 now" in await deploy(owner, "--rehearse", pages={"/": 500})
+
+    perform(story)
+
+
 def test_advice_takes_a_project_back_across_a_breaking_migration(perform):
     async def story(owner):
         before = owner.version("wiki")

@@ -187,7 +187,9 @@ class _Rehearsal:
         self._required = [SitePage(self._client.hosts[0], each) for each in paths if PAGE_PATH.fullmatch(each)]
         sample = await self._client.read_sample()
         self._old = old = await self._client.visit([*self._required, *sample], _OLD_SECONDS)
-        old.statuses |= (await self._client.visit(old.working, _OLD_SECONDS)).statuses  # a link may work only once
+        # A link may work only once. A page may be slow only once, because the copy's caches are empty.
+        slow = [each for each in self._required if old.statuses[each] == NO_RESPONSE]
+        old.statuses |= (await self._client.visit([*old.working, *slow], _OLD_SECONDS)).statuses
         if sample and not old.working and NO_RESPONSE in old.statuses.values():  # every new release would pass
             raise OperationFailed("the old release does not respond in the copy, so no page can be compared")
         counts = f"{len(old.working)} of {len(old.statuses)} pages in the copy ({len(sample)} from recent visits)"
