@@ -60,7 +60,7 @@ services:
     image: linuxserver/dokuwiki:${VERSION}
     environment: [SERVICE_URL_HANDBOOK, PUID=1000, PGID=1000, "TITLE=Edition ${EDITION}"]
     volumes: [./config:/config]
-    healthcheck: {test: [CMD, curl, -sf, "http://127.0.0.1:80/"], interval: 15s, timeout: 20s, retries: 10}
+    healthcheck: {test: [CMD, curl, -sf, "http://127.0.0.1:80/"], interval: 15s, timeout: 20s, start_period: 20m}
 """
 _SETTINGS = """<?php
 $conf["title"] = getenv("TITLE"); $conf["remote"] = 1; $conf["remoteuser"] = ""; $conf["updatecheck"] = 0;

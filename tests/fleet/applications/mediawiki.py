@@ -34,7 +34,7 @@ services:
   wiki:
     image: mediawiki:${VERSION}
     environment: [SERVICE_URL_WIKI_80, SERVER=$SERVICE_URL_WIKI, SECRET_KEY=$SERVICE_PASSWORD_64_WIKI]
-    healthcheck: {test: [CMD, curl, -sf, "http://localhost/"], interval: 15s, timeout: 20s, retries: 10}
+    healthcheck: {test: [CMD, curl, -sf, "http://localhost/"], interval: 15s, timeout: 20s, start_period: 20m}
     volumes:
       - images:/var/www/html/images
       - sqlite:/var/www/data

@@ -61,7 +61,7 @@ services:
       - REDMINE_DB_PASSWORD=$SERVICE_PASSWORD_DB
       - REDMINE_DB_DATABASE=$DB_NAME
     depends_on: {postgres: {condition: service_healthy}}
-    healthcheck: {test: "wget -qO /dev/null http://127.0.0.1:3000/", interval: 15s, timeout: 20s, retries: 20}
+    healthcheck: {test: "wget -qO /dev/null http://127.0.0.1:3000/", interval: 15s, timeout: 20s, start_period: 20m}
     volumes:
       - type: bind
         source: ./release.rb

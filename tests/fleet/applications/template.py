@@ -28,7 +28,7 @@ class Template(Application):
     def release(self, options: str = "--no-rehearse") -> str:
         text = self.compose.replace("${VERSION}", self.version).replace("${EDITION}", str(self.edition))
         (self.project / "compose.yaml").write_text(text)
-        printed = self.deploy(f". --name {self.name} --host {self.host} {options} 2>&1")
+        printed = self.deploy(f". --name {self.name} --host {self.host} --timeout 20m {options} 2>&1")
         self.source = f"{self.image.rpartition('/')[2]}:{self.version}"
         return printed
 
