@@ -36,7 +36,7 @@ def stop_application(cluster: Cluster, objects: Sequence[Document]) -> None:
         cluster.api.request("PATCH", path, change, content_type=MERGE)
         where = f"{quote(str(ref))} -n {cluster.namespace}"
         resume = f"""orchestr8 patch {where} -p '{{"spec":{{"suspend":false}}}}'"""
-        commands.append(f"orchestr8 scale {where} --replicas {int(before)}" if is_scaled else resume)
+        commands.append(f"orchestr8 scale {where} --replicas {before:d}" if is_scaled else resume)
     if commands:
         echo("The application stays stopped, even if the export fails. To start it again:", err=True)
         click.echo("\n".join(f"  {each}" for each in commands), err=True)
