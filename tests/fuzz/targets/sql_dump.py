@@ -29,7 +29,7 @@ _SEEDS = (
 def run(data: bytes) -> None:
     lines = io.BytesIO(data).readlines()
     with suppress(BadRequest):
-        assert b"".join(MariadbTranslator(lines).translate()).count(b"\n") == len(lines) + 1
+        assert b"".join(MariadbTranslator(lines).translate()).count(b"\n") == len(lines) + 2
     with suppress(BadRequest):
         output = b"".join(PostgresTranslator(lines, Database(), replace=True).translate())
         *translated, commit, _ = io.BytesIO(output).readlines()
