@@ -40,7 +40,7 @@ from orchestr8.applications.databases.dumps.translation import (
 )
 from orchestr8.errors import BadRequest
 
-REFUSED_SETTING = "orchestr8 could not set "  # the start of a warning from the server
+REFUSED_SETTING = "the import could not set "  # the start of a warning from the server
 _LARGEST_BYTES = 500 * limits.MIB  # twice as many digits must fit in the server's limit of 1 GiB
 _HEAD_TOKENS, _MOST_TOKENS, _MOST_PREPARED = 12, 2_000, 200
 _PLAIN_DEFINITION = re.compile(rb"CREATE (?:TABLE|VIEW|INDEX|SEQUENCE) |COPY ")  # only its name matters
