@@ -229,6 +229,10 @@ fleet-packages: debian-packages
 whole-fleet-packages: debian-packages
 	@$(BIN)/python -m tests.fleet.setup $(if $(APPLICATIONS),--applications=$(APPLICATIONS))
 
+.PHONY: dump-servers
+dump-servers: venv
+	@$(BIN)/python -m tests.integration.applications.databases.dump_servers
+
 .tmp/haproxy-%: | venv
 	@$(BIN)/python -m tests.support.haproxy_releases $* $@
 

@@ -95,7 +95,8 @@ AREAS = {
     ),
     "certificates": Area("master/ingress/acme cli/access/certificates", "install/test_dns_certificates.py"),
     "releases": Area(
-        "master/applications cli/applications/*.py cli/applications/deploy cli/applications/rollouts",
+        "master/applications applications/starter cli/applications/*.py cli/applications/deploy "
+        "cli/applications/rollouts",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/applications "
         "cluster/test_*deploy*.py "
         "cluster/test_app_releases.py cluster/test_released_applications.py cluster/test_released_data.py "

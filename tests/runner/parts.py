@@ -129,7 +129,7 @@ SIMULATIONS = (
 # fleet comes next: it builds and runs real applications, which miss a release's deadlines on a tenth of a core.
 SYSTEM = (
     *SIMULATIONS,
-    Part("integration", 30, tests=("tests/integration",), niceness=5),
+    Part("integration", 30, tests=("tests/integration",), slow_setup=("dump-servers",), niceness=5),
     Part(
         "cluster",
         45,

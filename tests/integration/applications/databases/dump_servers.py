@@ -1,6 +1,6 @@
 """Real servers as the sources and targets of dumps, and the import command without a cluster.
 
-Running this module installs the other servers from conda-forge. A test that needs one is skipped without it.
+`make dump-servers` runs this module, which installs the servers that only the slow tests need.
 """
 
 from __future__ import annotations
@@ -47,8 +47,7 @@ class _HostImage(Image):
 
     def __init__(self, name: str, root: Path) -> None:
         prefix = _PREFIXES.get(name, _INSTALLED / name).resolve()
-        if not (prefix / "bin").exists():
-            pytest.skip(f"`python -m {__name__}` installs {name}")
+        assert (prefix / "bin").exists(), f"{name} is not installed: run `make test-packages dump-servers`"
         self.root, self.engine = root, ENGINES["mariadb" if name.startswith("mysql") else "postgres"]
         self.env = [f"PATH={prefix}/bin:/usr/bin", "LANG=C.UTF-8", f"PROJ_DATA={prefix}/share/proj"]
         self.mounts = {"usr": Path("/usr"), "etc/alternatives": Path("/etc/alternatives"), str(prefix)[1:]: prefix}

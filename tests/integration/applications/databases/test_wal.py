@@ -163,3 +163,11 @@ async def test_replay_in_advance_gives_the_same_rows_and_the_archive_continues(
     ((start, end),) = DataHistory([await server.archive(base)], continued).ranges()
     assert start <= wanted and continued <= end
     assert [await rows_at(each) for each in (continued, abandoned)] == ["123456", "12349"]
+
+
+def test_a_base_backup_leaves_only_segments_in_the_spool(tmp_path: Path, tmp_path_factory) -> None:
+    container = Container(Image(f"postgres:{NEW_POSTGRES}", tmp_path), data=new_volume(tmp_path_factory.mktemp("v")))
+    with container.serving():
+        container.output("touch /data/wal/position; pg_basebackup -U postgres -c fast -X none -Ft -D - >/dev/null")
+        spooled = container.output("ls /data/wal | grep ^0; rm /data/wal/position").split()
+    assert spooled and all(len(each) == 24 for each in spooled), spooled
