@@ -72,9 +72,12 @@ def downloaded(name: str, script: str, *arguments: str, release: str = "bookworm
     return kept(f"fleet-{name}", command, make, "whole-fleet-packages")
 
 
-def assemble(name: str, layers: Sequence[Path], scripts: dict[str, str], **config: object) -> images.Image:
-    """Return an image with layers of ``downloaded`` and the scripts. ``config`` has OCI's keys."""
-    top = images.build("", "", {path: (text.encode(), 0o755) for path, text in scripts.items()}, links={}, env=[_PATH])
+def assemble(
+    name: str, layers: Sequence[Path], scripts: dict[str, str], links: dict[str, str] | None = None, **config: object
+) -> images.Image:
+    """Return an image with layers of ``downloaded``, the scripts and the links. ``config`` has OCI's keys."""
+    files = {path: (text.encode(), 0o755) for path, text in scripts.items()}
+    top = images.build("", "", files, links=links or {}, env=[_PATH])
     return _finish(top, name, layers, config)
 
 

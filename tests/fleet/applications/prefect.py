@@ -5,6 +5,7 @@ Rows are variables, written through its API. It has no files. The worker must ta
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from tests.cluster.api import until
@@ -137,7 +138,7 @@ class Prefect(Template):
         until(
             "the worker has run the command",
             lambda: self.get(f"/api/flow_runs/{run}"),
-            holds=lambda state: "status code 1" in state,
+            holds=lambda state: re.search("status code:? 1", state),
             seconds=600,
             step=3,
         )

@@ -25,6 +25,8 @@ chroot layers/system sh -ec '
   groupadd --non-unique --gid 999 redmine; useradd --non-unique --uid 999 --gid 999 --create-home redmine
   chown -R redmine: .'
 """
+# The package's scripts are relative links to its former neighbours.
+_LINKS = {f"usr/src/{each}": f"/usr/share/{each}" for each in ("javascript", "ruby-jquery-rails")}
 # As root, it takes over the directories. It then writes the database's settings and migrates, as the user redmine.
 _ENTRYPOINT = """#!/bin/sh -e
 case "$1" in rails | rake) ;; *) exec "$@" ;; esac
@@ -99,7 +101,7 @@ class Redmine(Template):
         }
         scripts = {"docker-entrypoint.sh": _ENTRYPOINT}
         return [
-            images.assemble(f"library/{self.image}:{version}", [directory / "system"], scripts, **config)
+            images.assemble(f"library/{self.image}:{version}", [directory / "system"], scripts, _LINKS, **config)
             for version, directory in zip(self.versions, self.download(), strict=True)
         ]
 
