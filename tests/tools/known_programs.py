@@ -22,6 +22,12 @@ The tests run these third-party programs unmodified, from Debian, conda-forge or
 official images. `python -m tests.tools.known_programs` generates this page from the tests' markers.
 
 {sections}
+## Eight whole applications
+
+[The fleet](../development/testing.md#the-fleet) runs Wagtail, Gitea, WordPress, Next.js, MediaWiki, Redmine, DokuWiki
+and Prefect. That page has their versions, and says how far each has run. Their images and those of their databases are
+stand-ins, which we assemble from Debian, conda-forge, npm and PyPI packages.
+
 ## Ran once, outside the tests
 
 On commit 961f5a10, these programs ran once as pods, on one master and one worker. They were built from source, with
