@@ -90,6 +90,9 @@ def _build_lines(
     yield from variable_lines(root, prefixes)
     for each in {each.directory: each for each in (package, *(each for each, _ in rows))}.values():
         admit_env_files(each, prefixes, is_kept=bool(start) or stage == "assets")
+    if start and "@tailwindcss/vite" in package.dependencies:
+        yield "# If Tailwind read the client's output, the server would link to a style sheet that does not exist."
+        yield "RUN " + _within(package, r"printf '\n/.output\n/dist\n/build\n' >> .gitignore")
     yield from (f"RUN {each}" for each in _build_commands(root, package, manager))
 
 

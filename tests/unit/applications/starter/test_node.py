@@ -71,6 +71,7 @@ LOCK_9 = {"pnpm-lock.yaml": "lockfileVersion: '9.0'"}
         (ASTRO, "try_files $uri $uri.html $uri/ =404"),
         (ASTRO | {"astro.config.mjs": "adapter: node({mode: 'standalone'})"}, "exec node dist/server/entry.mjs"),
         (ASTRO | {"Procfile": "web: npm start"}, "/app/dist /site"),
+        (package("@tanstack/react-start @tailwindcss/vite"), ">> .gitignore\nRUN vite build"),
         (NEXT, "exec next start"),
         (NEXT | {"next.config.js": "output: 'export'"}, "/app/out /site"),
         (package("next", start="node .next/standalone/server.js"), "cp -r ./.next/static .next/standalone/.next/"),
