@@ -86,10 +86,9 @@ _RECIPES = {
         echo '<p>Hello</p><script>console.log(import.meta.env.PUBLIC_A)</script>' > src/pages/index.astro""",
         "PUBLIC_A",
     ),
-    "next-yarn1": _Recipe(
-        f"""npx -y create-next-app . --js --app --empty --no-tailwind --no-eslint --skip-install --disable-git --yes
-        echo 'export default function Home() {{ return <p>{{process.env.NEXT_PUBLIC_A}}</p> }}' > app/page.js
-        {_YARN_1}""",
+    "next-npm": _Recipe(
+        """npx -y create-next-app . --js --app --empty --no-tailwind --no-eslint --skip-install --disable-git --yes
+        echo 'export default function Home() { return <p>{process.env.NEXT_PUBLIC_A}</p> }' > app/page.js""",
         "NEXT_PUBLIC_A",
     ),
     "nuxt-npm": _Recipe(
