@@ -34,9 +34,9 @@ class Framework(NamedTuple):
     )
 
 
-def _setting(*names: str) -> re.Pattern[str]:
+def _setting(first: str, second: str = "") -> re.Pattern[str]:
     """Find the value of a property or of a command's option."""
-    name = "|".join(map(re.escape, names))
+    name = f"{re.escape(first)}|{re.escape(second or first)}"
     return re.compile(rf"""(?<![\w.])(?:{name})"?: *+(?P<code>.{{1,200}})|--(?:{name})[= ]["']?(?P<word>[^\s"']+)""")
 
 
