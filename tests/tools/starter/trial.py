@@ -197,8 +197,9 @@ def _check_pages(trial: Trial, client: _Client) -> int:
             raise _Failed(f"{path} gave {status}")
         if re.search(r"/@vite/client|webpack-hmr|/ng-cli-ws", text):
             raise _Failed("a development server runs")
+        base = next(iter(re.findall(r'<base href="(/[^"]*)"', text)), path)
         for link in sorted({*re.findall(r"""(?:src|href)=["'](?!//|\w+:)([^"']+\.(?:m?js|css))["'?]""", text)}):
-            status, media_type, asset = client.get(urljoin(path, html.unescape(link)))
+            status, media_type, asset = client.get(urljoin(base, html.unescape(link)))
             if status != 200 or "html" in media_type:
                 raise _Failed(f"{link} gave {status} {media_type}")
             text, count = text + asset, count + 1
