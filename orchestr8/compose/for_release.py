@@ -44,6 +44,9 @@ from orchestr8.compose.settings_objects import use_databases, use_release_comman
 from orchestr8.errors import BadRequest, ConfigError, Orchestr8Error
 from orchestr8.manifests.manifest_text import ManifestError
 
+# Coolify leaves an unhealthy service running, so the checks of its templates allow no time for a first migration.
+_TEMPLATE_START_SECONDS = 180
+
 
 class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A project, and what the cluster knows about it.
@@ -151,6 +154,7 @@ class _Converter:
                 other = frontends.Frontend(sites[site], site.service, site.port)
                 added = frontends.frontend_objects(written, converted, other, self._options.namespace, site.name)
                 converted.services[owners[site.service]][:0] = added
+        patience = _TEMPLATE_START_SECONDS if written.template else 0
         return ProjectConversion(
             objects=converted,
             where=written.where,
@@ -158,7 +162,7 @@ class _Converter:
             recorded={name: list(paths) for name, paths in state.image_volumes.items()},
             pulled=[name for name, service in project.services.items() if is_pulled_at_up(service)],
             outdated_imports=self._outdated_imports,
-            unhealthy_seconds={name: unhealthy_after_seconds(each) for name, each in checks.items()},
+            unhealthy_seconds={name: max(unhealthy_after_seconds(each), patience) for name, each in checks.items()},
             main=owners.get(main, ""),
             hosts=hosts,
             site=frontends.frontend_objects(written, converted, frontend, self._options.namespace) if frontend else [],

@@ -116,6 +116,15 @@ async def test_a_deployed_service_must_keep_running_or_succeed(tmp_path, autojum
         assert "code 3" in timed_out.partition("error:")[2]
 
 
+async def test_a_template_gets_time_for_its_first_migration(tmp_path, autojump_clock):
+    service = {"image": "web", "command": "serve", "healthcheck": {"test": ["CMD", "false"], "interval": "5s"}}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"x-coolify": True, "services": {"web": service}}))
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        started = trio.current_time()
+        assert "failed its health check" in await cluster.fail(f"deploy {tmp_path} --name shop")
+        assert 180 <= trio.current_time() - started < 195
+
+
 async def test_only_a_new_pod_is_unhealthy_and_only_after_its_start_period_and_retries(tmp_path, autojump_clock):
     check = {"test": ["CMD", "false"], "interval": "5s", "retries": 2, "start_period": "30s"}
     async with simulated_cluster(tmp_path, masters=1) as cluster:

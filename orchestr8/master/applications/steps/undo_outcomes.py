@@ -86,7 +86,9 @@ class ReportUntouched(UndoStep):
 
     async def run(self, session: ReleaseSession) -> str:
         live = await session.get(Deployment, self.main)
-        if live is None or live.status.available_replicas:
+        if live is None:
+            return "What ran before is unchanged"
+        if live.status.available_replicas:
             return STILL_RUNNING
         return (
             "The previous release is unchanged, but has no ready pod: see "

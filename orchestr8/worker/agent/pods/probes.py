@@ -38,6 +38,7 @@ STARTING = "Startup probe has not passed yet"  # the start of a message that is 
 _NORMAL_START_SECONDS = 60.0
 _START_MESSAGES_MAX = 12
 _STALL_SECONDS = 0.5
+_OUTPUT_LINES_MAX = 5
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
 _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
 _DURATION_BOUNDS_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)  # the kubelet's buckets
@@ -360,7 +361,13 @@ async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime, t
     if timeout is not None:
         raise timeout
     if code != 0:
-        raise ProbeFailed(output.decode(errors="replace").strip() or f"command exited with code {code}")
+        raise ProbeFailed(shorten_output(output.decode(errors="replace")) or f"command exited with code {code}")
+
+
+def shorten_output(text: str) -> str:
+    """A stack trace has its cause in the first or the last line, and would be cut off before that one."""
+    lines = text.strip().splitlines()
+    return f"{lines[0]} ... {lines[-1]}" if len(lines) > _OUTPUT_LINES_MAX else text.strip()
 
 
 async def _read_output(session: ExecSession, output: bytearray, timeout_seconds: float) -> ProbeFailed | None:

@@ -34,6 +34,7 @@ from orchestr8.worker.agent.pods.probes import (
     count_result,
     port_number,
     run_probes,
+    shorten_output,
 )
 from tests.support.agent.world import container
 
@@ -272,3 +273,8 @@ async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path, monkeypatc
                 await ended.wait()
         assert not probes.totals[probed.name]["Liveness"].results
         probes.follow({}, PodStatus(), nursery)
+
+
+def test_a_stack_trace_keeps_its_first_and_last_line():
+    assert shorten_output("Traceback:\n" + "  File x\n" * 9 + "OSError: refused\n") == "Traceback: ... OSError: refused"
+    assert shorten_output("no database\ntry later\n") == "no database\ntry later"
