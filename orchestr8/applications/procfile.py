@@ -9,6 +9,7 @@ from orchestr8.errors import BadRequest
 
 PROCFILE_LABEL = "LABEL orchestr8.io/procfile=true"  # other Dockerfiles may lie beside a Procfile for development
 RELEASE_LABEL = "LABEL orchestr8.io/default-release-command"  # for a Procfile without `release`
+DEFAULT_RELEASE = "default-release"  # the process that stands for that label
 PROCESSES_MAX = 20
 _NOT_AN_OPERATOR = re.compile(r"""\\.|"(?:\\.|[^"\\])*+"?|'[^']*+'?|[<>]&""")
 _VALUE_PART = r"""\\.|\$[({][^(){}'"\\]*+[)}]|[^\s'"\\`({]"""
@@ -24,8 +25,7 @@ def effective_procfile(dockerfile: str, read_file: Callable[[], str]) -> str:
     default = next((each.partition("=")[2] for each in lines if each.startswith(f"{RELEASE_LABEL}=")), "").strip()
     if default.startswith('"'):
         default = re.sub(r'\\([\\"$])', r"\1", default[1:].removesuffix('"'))
-    has_release = any(each.partition(":")[0].strip().lower() == "release" for each in text.split("\n"))
-    return f"{text}\nrelease: {default}" if default and not has_release else text
+    return f"{text}\n{DEFAULT_RELEASE}: {default}" if default else text
 
 
 def read_procfile(text: str) -> dict[str, str]:

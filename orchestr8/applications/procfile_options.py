@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.application import WorkerSpec
 from orchestr8.applications.objects import PROCFILE_PREFIX, SpecEdit
-from orchestr8.applications.procfile import read_procfile, shell_script
+from orchestr8.applications.procfile import DEFAULT_RELEASE, read_procfile, shell_script
 from orchestr8.applications.procfile_workers import is_worker
 from orchestr8.applications.release_request import ReleaseRequest
 
@@ -33,9 +33,16 @@ class ProcfileOptions(msgspec.Struct, frozen=True):
         return replace(request, application=replace(app, env=app.env | self.env), release_command=command)
 
 
-def procfile_options(text: str, name_worker: Callable[[str], str], running: Iterable[WorkerSpec]) -> ProcfileOptions:
-    """A process that is already a worker stays one, whatever its name and command. Raises BadRequest."""
+def procfile_options(
+    text: str, name_worker: Callable[[str], str], running: Iterable[WorkerSpec], release_command: str = ""
+) -> ProcfileOptions:
+    """A process that is already a worker stays one, whatever its name and command. Raises BadRequest.
+
+    The Dockerfile's default never replaces the application's ``release_command``.
+    """
     commands = read_procfile(text)
+    if (default := commands.pop(DEFAULT_RELEASE, "")) and not release_command:
+        commands.setdefault("release", default)
     live = {each.name: each for each in running}
     workers, env, skipped = [], {}, []
     for process in sorted(commands.keys() - {"web", "release"}):

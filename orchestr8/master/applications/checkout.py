@@ -120,7 +120,7 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
 def _read_procfile(session: ReleaseSession, text: str) -> ProcfileOptions:
     """A copy gets no new worker, because production may have kept that worker out of its copies."""
     seen = ObservedApplication(session.view, session.namespace, session.name)
-    options = procfile_options(text, partial(object_name, session.name), seen.spec.workers)
+    options = procfile_options(text, partial(object_name, session.name), seen.spec.workers, seen.spec.release_command)
     if find_copy(session.view, session.namespace):
         return replace(options, workers=())
     for each in options.warnings:

@@ -8,7 +8,8 @@ import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from orchestr8.applications.procfile import effective_procfile, read_procfile
+from orchestr8.applications.procfile import effective_procfile
+from orchestr8.applications.procfile_options import procfile_options
 from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.project import Project
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
@@ -162,7 +163,8 @@ def with_release(trial: Trial) -> Trial:
     volume = _empty_directory(STATE / "volumes" / trial.name)
     shutil.chown(volume, 1000)
     options = (*trial.run_options, f"--volume={volume}:/data")
-    return dataclasses.replace(trial, release_command=read_procfile(procfile).get("release", ""), run_options=options)
+    command = procfile_options(procfile, str, ()).release_command or ""
+    return dataclasses.replace(trial, release_command=command, run_options=options)
 
 
 def _empty_directory(path: Path) -> Path:

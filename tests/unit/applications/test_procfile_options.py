@@ -69,7 +69,8 @@ def test_an_existing_worker_keeps_running_and_follows_its_line():
 )
 def test_the_dockerfile_has_a_default_release_command(label, procfile, expected):
     text = effective_procfile(f"{PROCFILE_LABEL}\r\n{RELEASE_LABEL}={label}\r\n", lambda: procfile)
-    assert read_procfile(text).get("release") == expected
+    assert procfile_options(text, str, ()).release_command == expected
+    assert procfile_options(text, str, (), "mine").release_command == read_procfile(procfile).get("release")
 
 
 def test_a_procfile_applies_only_to_a_dockerfile_with_the_label(tmp_path, capsys):

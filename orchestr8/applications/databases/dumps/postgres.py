@@ -306,8 +306,8 @@ class PostgresTranslator(Translator):
                 return replace_spans(text, changes)
             case ["alter", "table", *_, "disable" | "enable", "trigger", "all"]:
                 return text[: tokens[-1].start] + b"USER"  # only a superuser can turn off foreign keys
-            case ["create", "table", *_] if (schema := subject_of(words)[0]) in providers.SCHEMAS:
-                return b"create schema if not exists %s; %s" % (encode(schema), text)
+            case ["create", "table", *_] if (provided := subject_of(words)[0]) in providers.SCHEMAS:
+                return b"create schema if not exists %s; %s" % (encode(provided), text)
             case ["comment", "on", "schema", *_]:
                 return ignoring(text, "insufficient_privilege")  # the superuser may own the schema
             case ["select", "pg_catalog", ".", "setval", "(", "'", *_]:

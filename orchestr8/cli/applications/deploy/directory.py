@@ -68,7 +68,8 @@ def _deploy_container(
             build_args=build.args,
             variables={*app.env, *(app.env_file or ()), *app.secret_env, *app.databases},
         )
-        release = with_procfile(release, directory, live.spec.workers if live else ())
+        workers, command = (live.spec.workers, live.spec.release_command) if live else ((), "")
+        release = with_procfile(release, directory, workers, command)
     source = upload_source(directory, origin, request, build.name)
     release = replace(release, source=source, change_cause=describe_commit(directory))
     deploy_application(cluster, sender, release, build, request.deleted_data)

@@ -15,13 +15,15 @@ from orchestr8.cli.applications.builds.context import read_text
 from orchestr8.cli.output import printing
 
 
-def with_procfile(request: ReleaseRequest, directory: Path, running: Iterable[WorkerSpec]) -> ReleaseRequest:
+def with_procfile(
+    request: ReleaseRequest, directory: Path, running: Iterable[WorkerSpec], release_command: str = ""
+) -> ReleaseRequest:
     """Add the release command and the new workers."""
 
     def read(name: str) -> str:
         return read_text(directory / name) if (directory / name).is_file() else ""
 
     text = effective_procfile(read("Dockerfile"), partial(read, "Procfile"))
-    options = procfile_options(text, partial(object_name, request.application.name), running)
+    options = procfile_options(text, partial(object_name, request.application.name), running, release_command)
     printing.print_warnings(options.warnings)
     return options.add_to(request)

@@ -64,7 +64,7 @@ async def test_procfile_is_read_only_for_a_dockerfile_with_the_label(repository,
 
 async def test_default_release_command_needs_no_procfile(repository):
     repository.commit({"Dockerfile": DOCKERFILE + f'{PROCFILE_LABEL}\n{RELEASE_LABEL}="migrate"'.encode()})
-    assert (await pack(repository))[0].procfile.strip() == "release: migrate"
+    assert (await pack(repository))[0].procfile.strip() == "default-release: migrate"
 
 
 async def test_branches_match_any_of_the_patterns(repository):
