@@ -1,4 +1,4 @@
-"""Make a Django project serve behind the proxy: its host names, static files, migrations and SQLite database."""
+"""Make a Django project serve behind the proxy: its host names, static files, migrations, uploads and SQLite."""
 
 from __future__ import annotations
 
@@ -34,9 +34,16 @@ for _each in globals().get("DATABASES", {}).values():
     if "sqlite" in _each.get("ENGINE", "") and os.path.dirname(_file) in DIRECTORIES and not os.path.exists(_file):
         _each["NAME"] = f"/data/{os.path.basename(_file)}\""""
 
+_UPLOAD_SETTINGS = """\
+import glob, pathlib
+_media = pathlib.Path(globals().get("MEDIA_ROOT") or "/").absolute()
+if _media.is_relative_to("/app") and not glob.glob(f"{_media}/*"):
+    if not any(map(os.path.ismount, [_media, *_media.parents][:-1])):
+        MEDIA_ROOT = type(MEDIA_ROOT)("/data/media")"""
+
 
 class DjangoProject(NamedTuple):
-    """``root`` has manage.py. ``settings`` is the text of ``settings_file`` and of the files that it may import."""
+    """``root`` has the management script. ``settings`` is the text of ``settings_file`` and of the files that it may import."""
 
     root: str
     settings_module: str
@@ -54,6 +61,10 @@ class DjangoProject(NamedTuple):
     @property
     def has_database(self) -> bool:
         return bool(re.search(r"(?m)^[ \t]*+DATABASES\b(?! *= *\{\s*+\})", self.settings))
+
+    @property
+    def has_local_uploads(self) -> bool:
+        return "MEDIA_ROOT" in self.settings and "storages.backends" not in self.settings
 
     @property
     def collect_command(self) -> str:
@@ -103,14 +114,16 @@ def django_lines(project: Project, django: DjangoProject) -> Iterator[str]:
         yield _STATIC_SETTINGS
     if has_sqlite:  # a file in any other directory may be on a volume of the user's
         yield _SQLITE_SETTINGS.replace("DIRECTORIES", repr(sorted({"/app", f"/app/{django.root}".rstrip("/")})))
+    if django.has_local_uploads:
+        yield _UPLOAD_SETTINGS
     yield f"EOF\nRUN chmod u+w {django.settings_file} && cat /opt/settings.py >> {django.settings_file}"
     if django.has_static_files and "Manifest" in django.settings:
         names = sorted(set(_REQUIRED_VARIABLE.findall(django.settings)) - {"DJANGO_SETTINGS_MODULE"})
         values = "".join(f"{each}={_placeholder(each)} " for each in names)
         yield "# Workers need the manifest too. The server collects the files again, with the real variables."
         yield f"RUN {values}{django.collect_command} || true"
-    if has_sqlite:
-        yield "# This volume keeps the SQLite database. Delete the line if you use only a database server."
+    if has_sqlite or django.has_local_uploads:
+        yield "# This volume keeps uploads and a SQLite database. Delete the line if the application has neither."
         yield "VOLUME /data"
     if django.has_database and not re.search(r"(?m)^[^#\n]*\bmigrate\b", project.read("Procfile")):
         yield f'{RELEASE_LABEL}="{django.manage} migrate --no-input"'
@@ -141,5 +154,5 @@ def _warnings(project: Project, django: DjangoProject) -> Iterator[str]:
         yield f"Django does not read DATABASE_URL: use dj-database-url for DATABASES in {django.settings_file}"
     if re.search(r"\bDYNO\b", django.settings) and "DYNO" not in project.variables:
         yield "Django's settings detect Heroku by the variable DYNO: to use those settings, add `-e DYNO=web`"
-    if "MEDIA_ROOT" in django.settings:
-        yield "uploads in Django's MEDIA_ROOT need a --volume, and a view that serves them"
+    if django.has_local_uploads:
+        yield "Django's uploads need a view that serves them, and a --volume if MEDIA_ROOT already has files"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from pathlib import Path
 
 import pytest
 
@@ -172,6 +173,22 @@ def test_the_added_settings_keep_the_choices_of_the_project(file, middleware, ex
     exec(added, settings)
     assert settings["DATABASES"]["default"]["NAME"] == expected
     assert len(settings["MIDDLEWARE"]) == 1 and settings["STATIC_ROOT"] and settings["ALLOWED_HOSTS"] == ["*"]
+
+
+@pytest.mark.parametrize(
+    ("root", "mounts", "expected"),
+    [
+        ("/app/media", ["/"], "/data/media"),
+        (Path("/app/media"), ["/"], Path("/data/media")),
+        ("/app/var/media", ["/", "/app/var"], "/app/var/media"),
+        ("/srv/media", ["/"], "/srv/media"),
+    ],
+)
+def test_uploads_move_to_a_volume_unless_they_have_one(root, mounts, expected, monkeypatch):
+    dockerfile = compose_dockerfile(DJANGO | {"shop/settings.py": "MEDIA_ROOT = BASE_DIR / 'media'"})
+    monkeypatch.setattr("os.path.ismount", lambda path: str(path) in mounts)
+    exec(dockerfile.partition("/opt/settings.py\n")[2].partition("\nEOF")[0], settings := {"MEDIA_ROOT": root})
+    assert settings["MEDIA_ROOT"] == expected and "\nVOLUME /data\n" in dockerfile
 
 
 @pytest.mark.parametrize(
