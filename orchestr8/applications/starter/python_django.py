@@ -43,7 +43,7 @@ if _media.is_relative_to("/app") and not glob.glob(f"{_media}/*"):
 
 
 class DjangoProject(NamedTuple):
-    """``root`` has the management script. ``settings`` is the text of ``settings_file`` and of the files that it may import."""
+    """``root`` has the management script. ``settings`` is the text of ``settings_file`` and of what it may import."""
 
     root: str
     settings_module: str
