@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from orchestr8.applications.procfile import read_procfile
 from orchestr8.applications.starter.node import node_lines
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.applications.starter.python import is_python, python_lines
 from orchestr8.applications.starter.static import check_site, plain_site, static_lines
 from orchestr8.errors import BadRequest
@@ -24,7 +24,7 @@ class Starter(NamedTuple):
     warnings: list[str]
 
 
-def compose_starter(project: Project) -> Starter:
+def compose_starter(project: SourceTree) -> Starter:
     """Raises BadRequest, whose message continues the sentence "The Dockerfile does not exist, and"."""
     web = read_procfile(project.read("Procfile")).get("web", "")
     if other := project.first(*_OTHER_TOOLS):

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 
 from orchestr8.applications.procfile import PROCFILE_LABEL
 from orchestr8.applications.starter.instructions import argument_lines, debian_lines, install_lines
-from orchestr8.applications.starter.node_frameworks import Framework
+from orchestr8.applications.starter.node_frameworks import NodeFramework
 from orchestr8.applications.starter.node_package import Package, major_version
-from orchestr8.applications.starter.node_scripts import Step, reachable_text, shell_text
+from orchestr8.applications.starter.node_scripts import ScriptStep, reachable_text, shell_text
 from orchestr8.applications.starter.node_target import build_script, choose_target, find_framework
 from orchestr8.applications.starter.node_tools import Manager, bun_program, choose_manager, debian_packages, node_image
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.applications.starter.public_variables import admit_env_files, variable_lines
 from orchestr8.applications.starter.static import PLAIN_PATH, check_site, static_lines
 from orchestr8.errors import BadRequest
@@ -23,12 +23,12 @@ _PORT = 3000
 _NEEDS_SOURCE = re.compile(r'"(?:workspaces|\w*install|prepare|prisma)"|"(?:file:|link:|\.\.?/)')
 
 
-def has_build(project: Project, directory: str = "") -> bool:
+def has_build(project: SourceTree, directory: str = "") -> bool:
     """Return whether the directory has a package.json with something to build. Raises BadRequest."""
     return project.has(posixpath.join(directory, "package.json")) and bool(build_script(Package(project, directory)))
 
 
-def asset_stage(project: Project, directory: str = "") -> Iterator[str]:
+def asset_stage(project: SourceTree, directory: str = "") -> Iterator[str]:
     """Yield the stage `assets`, whose /app is the whole project after the build in ``directory``.
 
     It has no node_modules, so another language's stage can copy all of it. Raises BadRequest.
@@ -41,7 +41,7 @@ def asset_stage(project: Project, directory: str = "") -> Iterator[str]:
     yield "RUN find /app -name node_modules -prune -exec rm -rf {} +"
 
 
-def node_lines(project: Project, web: str) -> Iterator[str]:
+def node_lines(project: SourceTree, web: str) -> Iterator[str]:
     root = Package(project)
     target = choose_target(root, web)
     if not (site := target.site):
@@ -56,7 +56,7 @@ def node_lines(project: Project, web: str) -> Iterator[str]:
 
 
 def _build_lines(
-    root: Package, package: Package, chosen: Framework | None, stage: str, start: list[Step]
+    root: Package, package: Package, chosen: NodeFramework | None, stage: str, start: list[ScriptStep]
 ) -> Iterator[str]:
     """Install the workspace ``root``, and build ``package``. ``chosen`` is the row that decides how it is served."""
     project, manager = root.project, choose_manager(root)
@@ -145,7 +145,7 @@ def _within(package: Package, command: str) -> str:
     return f"(cd {package.directory} && {command})" if package.directory else command
 
 
-def _server_lines(steps: list[Step]) -> Iterator[str]:
+def _server_lines(steps: list[ScriptStep]) -> Iterator[str]:
     last = steps[-1]
     if found := re.search(r" ([\w./-]*?)\.next/standalone/([\w./-]*)server\.js", last.command):
         source, target = (last.package.path(each) or "." for each in (found[1], found[0].strip()[: -len("server.js")]))
@@ -162,7 +162,7 @@ def _server_lines(steps: list[Step]) -> Iterator[str]:
     yield f"CMD {json.dumps(['sh', '-c', script])}"
 
 
-def _port(step: Step) -> int:
+def _port(step: ScriptStep) -> int:
     """Return the port that a command or its main file insists on. Most take it from $PORT."""
     ports = re.findall(r"(?:\bPORT=|(?:--port|--listen| -p| -l)[ =])([0-9]{2,5})\b", step.assignments + step.command)
     names = [step.command.split()[-1] + each for each in ("", ".js", "/index.js")]

@@ -6,7 +6,7 @@ import re
 from typing import NamedTuple
 
 
-class Framework(NamedTuple):
+class NodeFramework(NamedTuple):
     """One way to use a framework. The first row applies whose ``package`` is a dependency and whose ``when`` is found.
 
     ``when`` searches the build script and the ``configs``, which are file names without their suffix. The row then
@@ -43,7 +43,7 @@ def _setting(first: str, second: str = "") -> re.Pattern[str]:
 _PLATFORM = "it is configured for another hosting platform, so switch to the framework's adapter or preset for Node.js"
 _NITRO_SERVER = "node .output/server/index.mjs"
 _OTHER_PRESET = re.compile(r"""\bpreset: *["'](?!node|static)""")
-_VITE = Framework(
+_VITE = NodeFramework(
     "vite",
     "vite build",
     ("vite.config",),
@@ -52,8 +52,10 @@ _VITE = Framework(
     base_setting=_setting("base"),
     public=("VITE_",),
 )
-_NEXT = Framework("next", "next build", ("next.config",), base_setting=_setting("basePath"), public=("NEXT_PUBLIC_",))
-_NUXT = Framework("nuxt", "nuxt build", ("nuxt.config",), public=("NUXT_PUBLIC_", "VITE_"))
+_NEXT = NodeFramework(
+    "next", "next build", ("next.config",), base_setting=_setting("basePath"), public=("NEXT_PUBLIC_",)
+)
+_NUXT = NodeFramework("nuxt", "nuxt build", ("nuxt.config",), public=("NUXT_PUBLIC_", "VITE_"))
 _ASTRO = _VITE._replace(package="astro", build="astro build", configs=("astro.config",), public=("PUBLIC_",))
 _SVELTE = _VITE._replace(
     package="@sveltejs/kit",
@@ -71,7 +73,7 @@ _ROUTER = _VITE._replace(
 )
 _REMIX = _ROUTER._replace(package="@remix-run/dev", build="remix vite:build")
 _NO_RENDERING = re.compile(r"\bssr: *false")
-_ANGULAR = Framework("@angular/cli", "ng build", ("angular",), base_setting=_setting("baseHref", "base-href"))
+_ANGULAR = NodeFramework("@angular/cli", "ng build", ("angular",), base_setting=_setting("baseHref", "base-href"))
 
 FRAMEWORKS = (
     _NEXT._replace(
@@ -110,20 +112,20 @@ FRAMEWORKS = (
         _VITE._replace(package=each, server="srvx --prod -s ../client {out}/server/server.js", adds="srvx@0")
         for each in ("@tanstack/react-start", "@tanstack/solid-start")
     ),
-    Framework("@solidjs/start", "vinxi build", server=_NITRO_SERVER, public=("VITE_",)),
-    Framework("nitropack", "nitro build", server=_NITRO_SERVER),
+    NodeFramework("@solidjs/start", "vinxi build", server=_NITRO_SERVER, public=("VITE_",)),
+    NodeFramework("nitropack", "nitro build", server=_NITRO_SERVER),
     _ANGULAR._replace(
         when=re.compile(r'"ssr": *[{"]'), server="node {out}/server/server.mjs", variables="NG_ALLOWED_HOSTS=*"
     ),
     _ANGULAR._replace(site="{out}", is_single_page=True),
-    Framework("@nestjs/core", "nest build", server="node dist/main", replaces="nest start"),
-    Framework("@adonisjs/core", "node ace build", server="node build/bin/server.js", replaces="node bin/server.js"),
-    Framework("@strapi/strapi", "strapi build", server="strapi start", public=("STRAPI_ADMIN_",)),
-    Framework("gatsby", "gatsby build", site="public", public=("GATSBY_",)),
-    Framework(
+    NodeFramework("@nestjs/core", "nest build", server="node dist/main", replaces="nest start"),
+    NodeFramework("@adonisjs/core", "node ace build", server="node build/bin/server.js", replaces="node bin/server.js"),
+    NodeFramework("@strapi/strapi", "strapi build", server="strapi start", public=("STRAPI_ADMIN_",)),
+    NodeFramework("gatsby", "gatsby build", site="public", public=("GATSBY_",)),
+    NodeFramework(
         "@docusaurus/core", "docusaurus build", ("docusaurus.config",), site="build", base_setting=_setting("baseUrl")
     ),
-    Framework(
+    NodeFramework(
         "@11ty/eleventy",
         "eleventy",
         ("eleventy.config", ".eleventy"),
@@ -131,9 +133,9 @@ FRAMEWORKS = (
         out="_site",
         out_setting=_setting("output"),
     ),
-    Framework("expo", configs=("app",), when=re.compile(r'"output": *"server"'), refusal=_PLATFORM),
-    Framework("expo", "expo export --platform web", site="dist", is_single_page=True, public=("EXPO_PUBLIC_",)),
-    Framework(
+    NodeFramework("expo", configs=("app",), when=re.compile(r'"output": *"server"'), refusal=_PLATFORM),
+    NodeFramework("expo", "expo export --platform web", site="dist", is_single_page=True, public=("EXPO_PUBLIC_",)),
+    NodeFramework(
         "react-scripts",
         "react-scripts build",
         ("package",),
@@ -142,7 +144,7 @@ FRAMEWORKS = (
         base_setting=_setting("homepage"),
         public=("REACT_APP_",),
     ),
-    Framework(
+    NodeFramework(
         "@vue/cli-service",
         "vue-cli-service build",
         ("vue.config",),
@@ -153,7 +155,7 @@ FRAMEWORKS = (
         base_setting=_setting("publicPath"),
         public=("VUE_APP_",),
     ),
-    Framework("parcel", when=re.compile(r"\bparcel build"), site="dist", is_single_page=True),
+    NodeFramework("parcel", when=re.compile(r"\bparcel build"), site="dist", is_single_page=True),
     _VITE._replace(
         when=re.compile(
             r"--ssr\b|\b(?:ssr|lib): *[\"'{t]|\b(?:vike|qwikCity|qwikRouter|honox|analog)\(|\besbuild .*--"

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.errors import BadRequest
 
 _MEMBERS_MAX = 500
@@ -18,21 +18,21 @@ _COMMENT = re.compile(r"""("(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?)|//.*|/\*
 _CONFIG_SUFFIXES = (".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".json")
 
 
-class Tool(msgspec.Struct):
+class NodeTool(msgspec.Struct):
     name: str = ""
     version: str = ""
 
 
 class _DevEngines(msgspec.Struct, rename="camel"):
-    runtime: Tool | list[Tool] = []
-    package_manager: Tool | list[Tool] = []
+    runtime: NodeTool | list[NodeTool] = []
+    package_manager: NodeTool | list[NodeTool] = []
 
 
 class _Workspaces(msgspec.Struct):
     packages: list[str] = []
 
 
-class Manifest(msgspec.Struct, rename="camel"):
+class PackageJson(msgspec.Struct, rename="camel"):
     name: str = ""
     main: str | bool = ""
     module: str = ""
@@ -50,10 +50,10 @@ class Manifest(msgspec.Struct, rename="camel"):
 class Package:
     """The package in a directory of the project. Raises BadRequest."""
 
-    def __init__(self, project: Project, directory: str = "") -> None:
+    def __init__(self, project: SourceTree, directory: str = "") -> None:
         self.project, self.directory = project, directory
         try:
-            self.manifest = msgspec.json.decode(self.read("package.json"), type=Manifest)
+            self.manifest = msgspec.json.decode(self.read("package.json"), type=PackageJson)
         except (msgspec.DecodeError, RecursionError) as error:
             raise BadRequest(f"{self.path('package.json')}: {error}") from error
         self.scripts = {name: text.strip() for name, text in self.manifest.scripts.items() if isinstance(text, str)}
@@ -95,7 +95,7 @@ class Package:
             yield from re.findall(r"[!\w.*@][\w.*@/-]*+", section[1])
 
 
-def tools(declared: Tool | list[Tool]) -> list[Tool]:
+def tools(declared: NodeTool | list[NodeTool]) -> list[NodeTool]:
     return declared if isinstance(declared, list) else [declared]
 
 

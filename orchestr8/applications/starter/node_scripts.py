@@ -24,7 +24,7 @@ _WATCHERS = (  # each restarts a server that is otherwise the real one
 )
 
 
-class Step(NamedTuple):
+class ScriptStep(NamedTuple):
     """A command, with its variable assignments, and the package in whose directory it runs."""
 
     package: Package
@@ -32,9 +32,9 @@ class Step(NamedTuple):
     command: str
 
 
-def resolve(root: Package, package: Package, script: str) -> list[Step]:
+def resolve(root: Package, package: Package, script: str) -> list[ScriptStep]:
     """Return the commands that run one after another. A call of another script is replaced with its text."""
-    steps: list[Step] = []
+    steps: list[ScriptStep] = []
     pending = _split(package, "", script)
     for _ in range(_STEPS_MAX):
         if not pending:
@@ -60,7 +60,7 @@ def reachable_text(package: Package, name: str) -> str:
     return "\n".join(texts)
 
 
-def shell_text(steps: list[Step]) -> str:
+def shell_text(steps: list[ScriptStep]) -> str:
     """Return one command line that starts in /app, and whose last program replaces the shell."""
     parts, directory = [], ""
     for index, (package, assignments, command) in enumerate(steps, 1):
@@ -72,9 +72,9 @@ def shell_text(steps: list[Step]) -> str:
     return " && ".join(parts)
 
 
-def _split(package: Package, inherited: str, script: str) -> list[Step]:
+def _split(package: Package, inherited: str, script: str) -> list[ScriptStep]:
     if len(script) > _SCRIPT_CHARACTERS or re.search(r"(?:^|; *)(?:if|for|while|case) |\{ ", script):
-        return [Step(package, inherited, f"sh -c {shlex.quote(script)}")]
+        return [ScriptStep(package, inherited, f"sh -c {shlex.quote(script)}")]
     commands, start = [], 0
     for found in _SEPARATOR.finditer(script):
         if found[1]:
@@ -95,11 +95,11 @@ def _split(package: Package, inherited: str, script: str) -> list[Step]:
             command = command[program.start(1) :]
         for pattern, replacement in _WATCHERS:
             command = pattern.sub(replacement, command)
-        steps.append(Step(package, inherited + assignments, command))
+        steps.append(ScriptStep(package, inherited + assignments, command))
     return steps
 
 
-def _called_steps(root: Package, step: Step) -> list[Step]:
+def _called_steps(root: Package, step: ScriptStep) -> list[ScriptStep]:
     """Return the steps of the script that a command such as `pnpm --filter web start` runs, or none."""
     call, _, arguments = step.command.partition(" -- ")
     words = re.sub(r"(--\w+)=", r"\1 ", call.replace("node --run ", "npm ")).split()

@@ -9,10 +9,15 @@ from typing import NamedTuple
 import msgspec
 
 from orchestr8.applications.starter.instructions import NO_COMMAND
-from orchestr8.applications.starter.node_frameworks import DEVELOPMENT_SERVER, FRAMEWORKS, SERVER_LIBRARIES, Framework
+from orchestr8.applications.starter.node_frameworks import (
+    DEVELOPMENT_SERVER,
+    FRAMEWORKS,
+    SERVER_LIBRARIES,
+    NodeFramework,
+)
 from orchestr8.applications.starter.node_package import Package
-from orchestr8.applications.starter.node_scripts import Step, reachable_text, resolve
-from orchestr8.applications.starter.static import PLAIN_PATH, Site, plain_site
+from orchestr8.applications.starter.node_scripts import ScriptStep, reachable_text, resolve
+from orchestr8.applications.starter.static import PLAIN_PATH, StaticSite, plain_site
 from orchestr8.errors import BadRequest
 
 _PROCFILE = "add a Procfile with the line `web: COMMAND`, listening on $PORT"
@@ -30,13 +35,13 @@ _STYLES = re.compile(r"(?:npx )?@?(?:tailwindcss|sass|postcss|lessc)\b[^&;]*$")
 _LITERAL = re.compile(r"""(?:(?:path\.)?(?:resolve|join)\([\w.]+, *)?["'`]([^"'`$]*)["'`] *(?:[,})]|\r?$)""")
 
 
-class Target(NamedTuple):
+class NodeTarget(NamedTuple):
     """The application's package, and either its ``site`` or the ``steps`` that start it."""
 
     package: Package
-    site: Site | None = None
-    steps: list[Step] = []
-    framework: Framework | None = None  # if the project has left the choice to this row
+    site: StaticSite | None = None
+    steps: list[ScriptStep] = []
+    framework: NodeFramework | None = None  # if the project has left the choice to this row
 
 
 class _AngularOptions(msgspec.Struct, rename="camel"):
@@ -60,7 +65,7 @@ class _AngularWorkspace(msgspec.Struct):
     projects: dict[str, _AngularProject]
 
 
-def find_framework(package: Package) -> Framework | None:
+def find_framework(package: Package) -> NodeFramework | None:
     """Vite also runs the tests of many servers, so it counts only if it has something to build."""
     for row in FRAMEWORKS:
         text = _settings(package, row) if row.package in package.dependencies else None
@@ -70,7 +75,7 @@ def find_framework(package: Package) -> Framework | None:
     return None
 
 
-def choose_target(root: Package, web: str) -> Target:
+def choose_target(root: Package, web: str) -> NodeTarget:
     """``web`` is the Procfile's command, or "". Raises BadRequest."""
     if target := _own_target(root, root, web):
         if target.site:
@@ -92,7 +97,7 @@ def choose_target(root: Package, web: str) -> Target:
     is_in_place = not build_script(root) or _STYLES.match(root.scripts[build_script(root)])
     site = plain_site(root.project)
     if site and is_in_place and not root.dependencies.keys() & {*SERVER_LIBRARIES, "webpack", "react"}:
-        return Target(root, site)
+        return NodeTarget(root, site)
     if DEVELOPMENT_SERVER.search(reachable_text(root, "start")):
         raise BadRequest(f"its start script {root.scripts['start'][:60]!r} runs a development server, so {_PROCFILE}")
     raise BadRequest(NO_COMMAND if is_in_place else f"the output of its build script is unknown, so {_PROCFILE}")
@@ -102,7 +107,7 @@ def build_script(package: Package) -> str:
     return next((each for each in ("heroku-postbuild", "build") if package.scripts.get(each)), "")
 
 
-def _own_target(root: Package, package: Package, web: str) -> Target | None:
+def _own_target(root: Package, package: Package, web: str) -> NodeTarget | None:
     """Return None if the package neither starts nor is an application."""
     script = next((each for each in ("start:prod", "start:production", "start") if package.scripts.get(each)), "")
     steps = resolve(root, package, web or f"npm run {script}") if web or script else []
@@ -120,13 +125,13 @@ def _own_target(root: Package, package: Package, web: str) -> Target | None:
         return None
     elif row and steps and _replaces(row, steps):
         if row.server:
-            return Target(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
+            return NodeTarget(package, steps=[*steps[:-1], steps[-1]._replace(command=row.server)], framework=row)
     elif command and not _MISSING_SCRIPT.fullmatch(command):
-        return Target(package, steps=steps, framework=row if row and row.server and row.server in command else None)
+        return NodeTarget(package, steps=steps, framework=row if row and row.server and row.server in command else None)
     if row and not any(map(_is_application, package.members())):  # a workspace's root may hold the dependencies
         return _framework_target(package, row)
     entry = _entry(package)
-    return Target(package, steps=[Step(package, "", entry)]) if entry else None
+    return NodeTarget(package, steps=[ScriptStep(package, "", entry)]) if entry else None
 
 
 def _check_no_server(root: Package, site: Package) -> None:
@@ -139,7 +144,7 @@ def _check_no_server(root: Package, site: Package) -> None:
             )
 
 
-def _replaces(row: Framework, steps: list[Step]) -> bool:
+def _replaces(row: NodeFramework, steps: list[ScriptStep]) -> bool:
     """`cd build && node bin/server.js` is already right."""
     command = steps[-1].command
     if row.replaces and command.startswith(row.replaces):
@@ -147,7 +152,7 @@ def _replaces(row: Framework, steps: list[Step]) -> bool:
     return bool(row.site and _FILE_SERVER.match(command))
 
 
-def _is_development(step: Step) -> bool:
+def _is_development(step: ScriptStep) -> bool:
     """The second text covers a script that starts others side by side, as `run-p` does."""
     names = (name for name, text in step.package.scripts.items() if step.command in text)
     is_runner = re.match("run-[ps] |npm-run-all |concurrently ", step.command)
@@ -174,13 +179,13 @@ def _subprojects(root: Package) -> list[Package]:
     return [Package(project, posixpath.dirname(each)) for each in paths]
 
 
-def _framework_target(package: Package, row: Framework) -> Target:
+def _framework_target(package: Package, row: NodeFramework) -> NodeTarget:
     if row.refusal:
         raise BadRequest(row.refusal)
     text = _settings(package, row)
     out = _angular_output(package, row) if row.package == "@angular/cli" else _output(row, text)
     if row.server:
-        return Target(package, steps=[Step(package, "", row.server.format(out=out))], framework=row)
+        return NodeTarget(package, steps=[ScriptStep(package, "", row.server.format(out=out))], framework=row)
     if library := next((each for each in SERVER_LIBRARIES if each in package.manifest.dependencies), ""):
         raise BadRequest(
             f"it has both a site and the server library {library}, but no start script for production, so {_PROCFILE}, "
@@ -192,15 +197,15 @@ def _framework_target(package: Package, row: Framework) -> Target:
     if not PLAIN_PATH.fullmatch(directory) or directory == package.directory:
         raise BadRequest(f"its build writes to {directory[:60]!r}, so choose a directory such as dist")
     fallback = re.search(r"""\bfallback: *["']([\w.-]+\.html)["']""", text) if "svelte" in row.package else None
-    site = Site(directory, fallback[1] if fallback else "index.html" * row.is_single_page, _base(row, text))
-    return Target(package, site, framework=row)
+    site = StaticSite(directory, fallback[1] if fallback else "index.html" * row.is_single_page, _base(row, text))
+    return NodeTarget(package, site, framework=row)
 
 
-def _settings(package: Package, row: Framework) -> str:
+def _settings(package: Package, row: NodeFramework) -> str:
     return f"{reachable_text(package, build_script(package))}\n{package.config(*row.configs)}"
 
 
-def _output(row: Framework, text: str) -> str:
+def _output(row: NodeFramework, text: str) -> str:
     found = row.out_setting.search(text) if row.out_setting and "{out}" in row.site + row.server else None
     return row.out if not found else _path("output directory", found["code"] or f'"{found["word"]}"')
 
@@ -211,7 +216,7 @@ def _path(subject: str, code: str) -> str:
     return found[1]
 
 
-def _base(row: Framework, text: str) -> str:
+def _base(row: NodeFramework, text: str) -> str:
     """Return a path such as /docs, or "" for the root."""
     if not (found := row.base_setting and row.base_setting.search(text)):
         return ""
@@ -226,7 +231,7 @@ def _base(row: Framework, text: str) -> str:
     return path and f"/{path}"
 
 
-def _angular_output(package: Package, row: Framework) -> str:
+def _angular_output(package: Package, row: NodeFramework) -> str:
     try:
         projects = msgspec.json.decode(package.config("angular"), type=_AngularWorkspace).projects
     except (msgspec.DecodeError, RecursionError) as error:

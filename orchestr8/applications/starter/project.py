@@ -16,7 +16,7 @@ _WALKED_DIRECTORIES = 2000
 _NOT_SOURCE = ("node_modules/", "venv/", "__pycache__/", "site-packages/")
 
 
-class Files(Protocol):
+class SourceFiles(Protocol):
     """Paths are relative and normalized. The root directory is ""."""
 
     def names(self, directory: str) -> Iterable[str]:
@@ -40,7 +40,7 @@ class FilesInMemory:
         return self._texts[path]
 
 
-class Project:
+class SourceTree:
     """Any text may be used as a path: one that leaves the project does not exist. Raises BadRequest at the limits.
 
     ``build_args`` are the names from --build-arg. ``variables`` are those from -e, --env-file and --database, whose
@@ -48,7 +48,7 @@ class Project:
     the end of .dockerignore.
     """
 
-    def __init__(self, files: Files, build_args: Iterable[str] = (), variables: Iterable[str] = ()) -> None:
+    def __init__(self, files: SourceFiles, build_args: Iterable[str] = (), variables: Iterable[str] = ()) -> None:
         self.build_args, self.variables = sorted(build_args), sorted(variables)
         self.warnings: list[str] = []
         self.ignore_rules: list[str] = []

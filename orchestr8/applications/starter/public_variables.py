@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from itertools import islice
+from shlex import quote
 
 from orchestr8.applications.starter.instructions import argument_lines
 from orchestr8.applications.starter.node_package import Package
@@ -38,8 +39,8 @@ def admit_env_files(package: Package, prefixes: tuple[str, ...], *, is_kept: boo
             package.project.ignore_rules += [f"!{path}"] if names else []
         elif (public or name != ".env") and not {*names} <= {*package.project.variables}:
             package.project.warnings.append(
-                f"{path} is left out, because it may hold secrets. With `--env-file {path}`, the application gets "
-                "its variables, and the build gets only the public ones"
+                f"{path} is left out, because it may hold secrets. With `--env-file {quote(path)}`, the application "
+                "gets its variables, and the build gets only the public ones"
             )
 
 

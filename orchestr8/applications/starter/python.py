@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from orchestr8.applications.procfile import shell_script
 from orchestr8.applications.starter.instructions import NO_COMMAND, argument_lines, debian_lines, server_lines
 from orchestr8.applications.starter.node import asset_stage, has_build
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.applications.starter.python_application import (
-    Application,
+    PythonApplication,
     find_applications,
     import_root,
     only_application,
@@ -40,7 +40,7 @@ _DEVELOPMENT_CALL = re.compile(r"\b(?:app|application|socketio|bottle)\.run\(|\b
 _FIXED_PORT = re.compile(r"(?:(?:--port|\.port)[ =]|(?:-b|--bind)[ =]?[\w.\[\]:]*:|daphne .*-p )([1-9][0-9]{3})\b")
 
 
-def is_python(project: Project) -> bool:
+def is_python(project: SourceTree) -> bool:
     """A Node.js project or a static site may have Python's files only for its tools."""
     if not find_manifest(project):
         return False
@@ -51,7 +51,7 @@ def is_python(project: Project) -> bool:
     return bool(find_applications(project) or find_django(project))
 
 
-def python_lines(project: Project, web: str) -> Iterator[str]:
+def python_lines(project: SourceTree, web: str) -> Iterator[str]:
     """``web`` is the Procfile's command, or "". Raises BadRequest."""
     dependencies, django = find_dependencies(project), find_django(project)
     command, roots = _start_command(project, django, web)
@@ -78,7 +78,7 @@ def python_lines(project: Project, web: str) -> Iterator[str]:
     yield from server_lines(command, int(port[1]) if (port := _FIXED_PORT.search(command)) else _PORT)
 
 
-def _base_image(project: Project) -> str:
+def _base_image(project: SourceTree) -> str:
     stated = {each: project.read(each) for each in (".python-version", "runtime.txt")}
     if stated[".python-version"].strip() in ("latest", "system"):
         del stated[".python-version"]
@@ -89,7 +89,7 @@ def _base_image(project: Project) -> str:
     return base_image("python", "3.13", project, stated)
 
 
-def _install_lines(project: Project, found: Dependencies, libraries: list[str], *, has_data: bool) -> Iterator[str]:
+def _install_lines(project: SourceTree, found: Dependencies, libraries: list[str], *, has_data: bool) -> Iterator[str]:
     """Copying the manifests first keeps the dependencies cached when only the code changes."""
     # The user's own ignore file may let their environment overwrite ours.
     is_exposed = project.has(".dockerignore") and ".venv" not in project.read(".dockerignore")
@@ -115,7 +115,7 @@ def _install_lines(project: Project, found: Dependencies, libraries: list[str], 
     yield from [source] if found.manifests else ()
 
 
-def _start_command(project: Project, django: DjangoProject | None, web: str) -> tuple[str, list[str]]:
+def _start_command(project: SourceTree, django: DjangoProject | None, web: str) -> tuple[str, list[str]]:
     """Return the command, and the directories from which it imports."""
     roots = [django.root if django else "", "", *["src"] * project.has("src/")]
     *preparation, server = re.split("(&&|;)", re.sub(r" --reload(?!\S)", "", web))
@@ -144,25 +144,25 @@ def _start_command(project: Project, django: DjangoProject | None, web: str) -> 
     return (f"{''.join(preparation)} {shell_script(command)}" if preparation else command), [root, *roots]
 
 
-def _application_root(project: Project, django: DjangoProject | None, application: Application) -> str:
+def _application_root(project: SourceTree, django: DjangoProject | None, application: PythonApplication) -> str:
     if not (django and application.framework.name == DJANGO.name):
         return import_root(project, application.path)
     source = posixpath.join(django.root, "src")
     return source if application.path.startswith(f"{source}/") and "src." not in django.settings_module else django.root
 
 
-def _expects_own_directory(project: Project, root: str) -> bool:
+def _expects_own_directory(project: SourceTree, root: str) -> bool:
     return bool(root) and any(project.has(f"{root}/{each}") > project.has(each) for each in ("static/", "templates/"))
 
 
-def _is_development_server(project: Project, command: str) -> bool:
+def _is_development_server(project: SourceTree, command: str) -> bool:
     script = re.search(r"\bpython[0-9.]* +(?:-u +)?(?:-m +([\w.]+)|(\S+\.py))", command)
     text = project.read(script[2] or script[1].replace(".", "/") + ".py") if script else ""
     has_real_server = re.search(r"waitress|gevent|eventlet|gunicorn|sanic", text)
     return bool(_DEVELOPMENT_COMMAND.search(command) or (_DEVELOPMENT_CALL.search(text) and not has_real_server))
 
 
-def _warn_about_data(project: Project) -> None:
+def _warn_about_data(project: SourceTree) -> None:
     sources = (each for each in project.walk("", 2) if each.endswith(".py") and "test" not in each)
     if path := next(
         (each for each in sources if re.search(r"sqlite3\.connect|sqlite\S{0,20}:///", project.read(each))), ""
@@ -174,7 +174,7 @@ def _warn_about_data(project: Project) -> None:
             project.warnings.append(f"no migrations run until a Procfile has a line such as `release: {command}`")
 
 
-def _find_front_end(project: Project, web: str) -> str | None:
+def _find_front_end(project: SourceTree, web: str) -> str | None:
     """Return the directory of the Node.js project that builds the assets."""
     directories = [posixpath.dirname(each) for each in project.walk("", 3) if f"/{each}".endswith("/package.json")]
     directories = [each for each in directories if _NOT_A_FRONT_END.isdisjoint(each.split("/"))]

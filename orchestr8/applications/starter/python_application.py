@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.applications.starter.python_dependencies import PLAIN_PATH, pyproject_table
-from orchestr8.applications.starter.python_frameworks import FRAMEWORKS, Framework
+from orchestr8.applications.starter.python_frameworks import FRAMEWORKS, PythonFramework
 from orchestr8.errors import BadRequest
 
 _BY_CONSTRUCTOR = {name: framework for framework in FRAMEWORKS for name in framework.constructors}
@@ -29,16 +29,16 @@ _IMPORT = re.compile(r"(?m)^[ \t]*+(?:from ([\w.]++) )?import (\([^()]*+\)|.*)")
 _STARTS_SERVER = re.compile(r"(?m)^(?:(?:app|application|uvicorn|socketio|bottle)\.run|run|web\.run_app)\(")
 
 
-class Application(NamedTuple):
+class PythonApplication(NamedTuple):
     """``name`` is a variable or a factory in the file ``path``, or "" for a script."""
 
-    framework: Framework
+    framework: PythonFramework
     path: str
     name: str
     is_factory: bool = False
 
 
-def find_applications(project: Project) -> list[Application]:
+def find_applications(project: SourceTree) -> list[PythonApplication]:
     """Return the equally likely candidates."""
     paths = [each for each in project.walk("", 5) if each.endswith(".py") and not _NOT_THE_APPLICATION.search(each)]
     texts = {each: project.read(each).replace("\r\n", "\n") for each in paths if PLAIN_PATH.fullmatch(each)}
@@ -58,7 +58,7 @@ def find_applications(project: Project) -> list[Application]:
     return outer
 
 
-def only_application(project: Project, candidates: list[Application]) -> Application:
+def only_application(project: SourceTree, candidates: list[PythonApplication]) -> PythonApplication:
     """Raises BadRequest unless there is one candidate, and a server can import it."""
     first, *others = candidates
     if others:
@@ -72,7 +72,7 @@ def only_application(project: Project, candidates: list[Application]) -> Applica
     return first
 
 
-def import_root(project: Project, path: str) -> str:
+def import_root(project: SourceTree, path: str) -> str:
     """Return the directory from which the file expects to be imported."""
     root, text = posixpath.dirname(path), project.read(path)
     sources = {each[1] or each[2] for each in _IMPORT.finditer(text)}
@@ -92,7 +92,7 @@ def import_root(project: Project, path: str) -> str:
     return root
 
 
-def start_command(application: Application, root: str) -> str:
+def start_command(application: PythonApplication, root: str) -> str:
     """``root`` must be on PYTHONPATH."""
     server = application.framework.server
     module = _dotted(application.path.removeprefix(f"{root}/"))
@@ -104,12 +104,12 @@ def _dotted(path: str) -> str:
     return path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
-def _look_up(callee: str, frameworks: dict[str, Framework]) -> Framework | None:
+def _look_up(callee: str, frameworks: dict[str, PythonFramework]) -> PythonFramework | None:
     parts = callee.split(".")
     return frameworks.get(".".join(parts[-2:])) or frameworks.get(parts[-1])
 
 
-def _factories(text: str) -> Iterator[tuple[str, Framework, bool]]:
+def _factories(text: str) -> Iterator[tuple[str, PythonFramework, bool]]:
     """Yield each function that creates and returns an application, and whether it needs arguments."""
     for name, parameters, body in _FUNCTION.findall(text):
         framework = next(filter(None, (_look_up(each, _BY_CONSTRUCTOR) for each in _INNER_CALL.findall(body))), None)
@@ -118,25 +118,25 @@ def _factories(text: str) -> Iterator[tuple[str, Framework, bool]]:
             yield name, framework, bool(first) and "=" not in first and not first.startswith("*")
 
 
-def _defined(path: str, text: str, frameworks: dict[str, Framework]) -> list[Application]:
-    found: dict[str, Application] = {}
+def _defined(path: str, text: str, frameworks: dict[str, PythonFramework]) -> list[PythonApplication]:
+    found: dict[str, PythonApplication] = {}
     for name, callee, arguments in _ASSIGNED_CALL.findall(text):
         if framework := _look_up(callee, frameworks):
-            found[name] = Application(framework, path, name)
+            found[name] = PythonApplication(framework, path, name)
         elif name in _USUAL_NAMES and (wrapped := found.keys() & re.findall(r"\w+", arguments)):
             found[name] = found[min(wrapped)]._replace(name=name)
     if found:
         return [found[each] for each in _USUAL_NAMES if each in found][-1:] or [*found.values()]
     factories = [
-        Application(framework, path, name, is_factory=True)
+        PythonApplication(framework, path, name, is_factory=True)
         for name, framework, needs_arguments in _factories(text)
         if framework.server.factory_command and not needs_arguments
     ]
     scripts = (each for each in FRAMEWORKS if each.script_marker and each.script_marker in text)
-    return factories or [Application(each, path, "") for each in scripts]
+    return factories or [PythonApplication(each, path, "") for each in scripts]
 
 
-def _reexported(path: str, text: str, found: list[Application]) -> list[Application]:
+def _reexported(path: str, text: str, found: list[PythonApplication]) -> list[PythonApplication]:
     """An entry file may import the application together with the modules that add its routes."""
     if posixpath.basename(path) not in _ENTRY_FILES or any(each.path == path for each in found):
         return []

@@ -8,11 +8,11 @@ import re
 import tomllib
 from typing import Any, NamedTuple
 
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.errors import BadRequest
 
 
-class Tool(NamedTuple):
+class PythonTool(NamedTuple):
     """``requirement`` installs the tool. ``command`` installs the dependencies, but not the project itself."""
 
     requirement: str
@@ -20,24 +20,24 @@ class Tool(NamedTuple):
     group_option: str = ""
 
 
-_UV = Tool("uv", "uv sync --active --inexact --locked --no-dev --no-install-project", "--group")
-_UV_PIP = Tool("uv", "uv pip install -r {file}")
-_POETRY = Tool("poetry", "poetry install --no-cache --no-root --only main", "--only")
-_PIPENV = Tool("pipenv", "pipenv install --deploy --clear")
-_PIP = Tool("", "pip install -r {file}")
+_UV = PythonTool("uv", "uv sync --active --inexact --locked --no-dev --no-install-project", "--group")
+_UV_PIP = PythonTool("uv", "uv pip install -r {file}")
+_POETRY = PythonTool("poetry", "poetry install --no-cache --no-root --only main", "--only")
+_PIPENV = PythonTool("pipenv", "pipenv install --deploy --clear")
+_PIP = PythonTool("", "pip install -r {file}")
 _LOCKS = {
     "uv.lock": _UV,
     "poetry.lock": _POETRY,
-    "pdm.lock": Tool("'pdm[locked]'", "pdm --no-cache sync --no-self --prod"),  # newer libraries have broken PDM
+    "pdm.lock": PythonTool("'pdm[locked]'", "pdm --no-cache sync --no-self --prod"),  # newer libraries have broken PDM
     "Pipfile.lock": _PIPENV,
 }
 _TOOLS = {
     **_LOCKS,
     "pylock.toml": _UV_PIP,
     **dict.fromkeys(("requirements.txt", "requirements/production.txt", "requirements/prod.txt"), _PIP),
-    "Pipfile": Tool("pipenv", "pipenv install --clear"),
+    "Pipfile": PythonTool("pipenv", "pipenv install --clear"),
     "pyproject.toml": _UV_PIP,
-    "setup.py": Tool("", "pip install --editable ."),
+    "setup.py": PythonTool("", "pip install --editable ."),
 }
 _COMPILER = "gcc libc6-dev"
 # The libraries that have no wheel for Linux, or that load a library or run a program of the system.
@@ -78,11 +78,11 @@ class Dependencies(NamedTuple):
     debian_packages: list[str]
 
 
-def find_manifest(project: Project) -> str:
+def find_manifest(project: SourceTree) -> str:
     return project.first(*_TOOLS)
 
 
-def find_dependencies(project: Project) -> Dependencies:
+def find_dependencies(project: SourceTree) -> Dependencies:
     """Raises BadRequest."""
     if (locks := [*filter(project.has, _LOCKS)])[1:]:
         raise BadRequest(f"it has both {locks[0]} and {locks[1]}, so delete the one that you do not use")
@@ -105,7 +105,7 @@ def find_dependencies(project: Project) -> Dependencies:
     return Dependencies(tool.requirement, install, files if is_plain and not needs_source else [], packages)
 
 
-def is_package(project: Project) -> bool:
+def is_package(project: SourceTree) -> bool:
     """Return whether the project itself can be installed. `poetry init` declares a build system without a package."""
     if not pyproject_table(project, "build-system"):
         return False
@@ -120,7 +120,7 @@ def is_package(project: Project) -> bool:
     return bool(has_code) and False not in switches
 
 
-def pyproject_table(project: Project, *keys: str) -> dict[str, Any]:
+def pyproject_table(project: SourceTree, *keys: str) -> dict[str, Any]:
     """Return {} for a missing table. Raises BadRequest."""
     try:
         table = tomllib.loads(project.read("pyproject.toml"))
@@ -131,7 +131,7 @@ def pyproject_table(project: Project, *keys: str) -> dict[str, Any]:
     return table
 
 
-def _choose_tool(project: Project, file: str) -> Tool:
+def _choose_tool(project: SourceTree, file: str) -> PythonTool:
     if file == "pylock.toml" and re.search(r"""(?m)^created-by *= *["']pipenv""", project.read(file)):
         return _PIPENV
     if file == "pyproject.toml" and pyproject_table(project, "tool", "poetry", "dependencies"):
@@ -139,11 +139,11 @@ def _choose_tool(project: Project, file: str) -> Tool:
     if file == "pyproject.toml" and pyproject_table(project, "tool", "uv", "workspace"):
         return _UV._replace(command=_UV.command.replace(" --locked", ""))
     if file == "pyproject.toml" and project.has("setup.py") and not pyproject_table(project, "project"):
-        return Tool("uv", "uv pip install --editable .")
+        return PythonTool("uv", "uv pip install --editable .")
     return _TOOLS[file]
 
 
-def _options(project: Project, tool: Tool) -> list[str]:
+def _options(project: SourceTree, tool: PythonTool) -> list[str]:
     groups = pyproject_table(project, "dependency-groups") | pyproject_table(project, "tool", "poetry", "group")
     options = [f"{tool.group_option} {each}" for each in _PRODUCTION_GROUPS if tool.group_option and each in groups]
     if tool.command.startswith("uv sync") and pyproject_table(project, "tool", "uv", "workspace"):
@@ -151,7 +151,7 @@ def _options(project: Project, tool: Tool) -> list[str]:
     return options
 
 
-def _requirements_files(project: Project, first: str) -> list[str]:
+def _requirements_files(project: SourceTree, first: str) -> list[str]:
     files = [first]
     for file in files:
         for name in _INCLUDE.findall(project.read(file)):

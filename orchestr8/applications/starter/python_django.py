@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from orchestr8.applications.procfile import RELEASE_LABEL
-from orchestr8.applications.starter.project import Project
-from orchestr8.applications.starter.python_application import Application
+from orchestr8.applications.starter.project import SourceTree
+from orchestr8.applications.starter.python_application import PythonApplication
 from orchestr8.applications.starter.python_dependencies import PLAIN_PATH
 from orchestr8.applications.starter.python_frameworks import ASGI, DJANGO
 from orchestr8.errors import BadRequest
@@ -71,7 +71,7 @@ class DjangoProject(NamedTuple):
         return f"{self.manage} collectstatic --no-input"
 
 
-def find_django(project: Project) -> DjangoProject | None:
+def find_django(project: SourceTree) -> DjangoProject | None:
     """Raises BadRequest."""
     found = [
         each for each in project.walk("", 2) if f"/{each}".endswith("/manage.py") and "django" in project.read(each)
@@ -94,15 +94,15 @@ def find_django(project: Project) -> DjangoProject | None:
     raise BadRequest(f"Django's settings were not found, so give DJANGO_SETTINGS_MODULE a default in {found[0]}")
 
 
-def asgi_application(project: Project, django: DjangoProject) -> Application | None:
+def asgi_application(project: SourceTree, django: DjangoProject) -> PythonApplication | None:
     """Return the application of a project that needs ASGI, as for Channels."""
     if found := re.search(r"""(?m)^ASGI_APPLICATION *= *["']([A-Za-z0-9_.]+)\.(\w+)["']""", django.settings):
         path = posixpath.join(django.root, *found[1].split(".")) + ".py"
-        return Application(DJANGO._replace(server=ASGI), path, found[2]) if project.has(path) else None
+        return PythonApplication(DJANGO._replace(server=ASGI), path, found[2]) if project.has(path) else None
     return None
 
 
-def django_lines(project: Project, django: DjangoProject) -> Iterator[str]:
+def django_lines(project: SourceTree, django: DjangoProject) -> Iterator[str]:
     """Yield the steps that follow the installation."""
     if "node_modules" in django.settings:
         raise BadRequest("Django's settings use files in node_modules, so have a `build` script bundle or copy them")
@@ -135,7 +135,7 @@ def _placeholder(variable: str) -> str:
     return "redis://localhost" if variable.endswith("_URL") else "0"
 
 
-def _settings_text(project: Project, file: str) -> str:
+def _settings_text(project: SourceTree, file: str) -> str:
     directory = posixpath.dirname(file)
     files = [file]
     for each in files:
@@ -147,7 +147,7 @@ def _settings_text(project: Project, file: str) -> str:
     return re.sub(r"(?m)^[ \t]*+#.*", "", "\n".join(map(project.read, reversed(files))))
 
 
-def _warnings(project: Project, django: DjangoProject) -> Iterator[str]:
+def _warnings(project: SourceTree, django: DjangoProject) -> Iterator[str]:
     if re.findall(r"(?m)^DEBUG *= *(\w+)", django.settings)[-1:] == ["True"]:
         yield f"Django shows its settings and code to every visitor while DEBUG is True: change {django.settings_file}"
     if "DATABASE_URL" in project.variables and not re.search(r"(?i)database_url|\.db(?:_url)?\(", django.settings):

@@ -5,43 +5,43 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class Server(NamedTuple):
+class PythonServer(NamedTuple):
     """Commands for an application object and for a function that returns one. They may use {module}, {name}, {path}."""
 
     command: str
     factory_command: str = ""
 
 
-class Framework(NamedTuple):
+class PythonFramework(NamedTuple):
     """``constructors`` create the application. Without any, it is a script that contains ``script_marker``."""
 
     name: str
-    server: Server
+    server: PythonServer
     constructors: tuple[str, ...] = ()
     script_marker: str = ""
 
 
 _GUNICORN = "gunicorn --bind :$PORT"
 _UVICORN = "uvicorn --host 0.0.0.0 --port $PORT"
-_WSGI = Server(f"{_GUNICORN} --threads 4 {{module}}:{{name}}", f"{_GUNICORN} --threads 4 '{{module}}:{{name}}()'")
-ASGI = Server(f"{_UVICORN} {{module}}:{{name}}", f"{_UVICORN} --factory {{module}}:{{name}}")
+_WSGI = PythonServer(f"{_GUNICORN} --threads 4 {{module}}:{{name}}", f"{_GUNICORN} --threads 4 '{{module}}:{{name}}()'")
+ASGI = PythonServer(f"{_UVICORN} {{module}}:{{name}}", f"{_UVICORN} --factory {{module}}:{{name}}")
 _AIOHTTP = f"{_GUNICORN} --worker-class aiohttp.GunicornWebWorker"
 _STREAMLIT = "streamlit run {path} --server.port $PORT --server.headless true --server.fileWatcherType none"
 
-DJANGO = Framework("Django", _WSGI, ("get_wsgi_application",))
+DJANGO = PythonFramework("Django", _WSGI, ("get_wsgi_application",))
 FRAMEWORKS = (
     DJANGO,
-    Framework("Flask", _WSGI, ("Flask",)),
-    Framework("Bottle", _WSGI, ("Bottle",)),
-    Framework("Falcon", _WSGI, ("falcon.App",)),
-    Framework("FastAPI", ASGI, ("FastAPI",)),
-    Framework("Starlette", ASGI, ("Starlette",)),
-    Framework("Litestar", ASGI, ("Litestar",)),
-    Framework("Quart", ASGI, ("Quart",)),
-    Framework("Sanic", ASGI, ("Sanic",)),
-    Framework("FastHTML", ASGI, ("fast_app", "FastHTML")),
-    Framework("aiohttp", Server(f"{_AIOHTTP} {{module}}:{{name}}"), ("web.Application",)),
-    Framework("Streamlit", Server(_STREAMLIT), script_marker="import streamlit"),
+    PythonFramework("Flask", _WSGI, ("Flask",)),
+    PythonFramework("Bottle", _WSGI, ("Bottle",)),
+    PythonFramework("Falcon", _WSGI, ("falcon.App",)),
+    PythonFramework("FastAPI", ASGI, ("FastAPI",)),
+    PythonFramework("Starlette", ASGI, ("Starlette",)),
+    PythonFramework("Litestar", ASGI, ("Litestar",)),
+    PythonFramework("Quart", ASGI, ("Quart",)),
+    PythonFramework("Sanic", ASGI, ("Sanic",)),
+    PythonFramework("FastHTML", ASGI, ("fast_app", "FastHTML")),
+    PythonFramework("aiohttp", PythonServer(f"{_AIOHTTP} {{module}}:{{name}}"), ("web.Application",)),
+    PythonFramework("Streamlit", PythonServer(_STREAMLIT), script_marker="import streamlit"),
 )
 # The programs of a start command that a project often leaves out of its dependencies.
 SERVER_LIBRARIES = {"gunicorn": "gunicorn", "uvicorn": "uvicorn wsproto"}  # wsproto serves WebSockets

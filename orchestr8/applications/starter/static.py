@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.errors import BadRequest
 
 PLAIN_PATH = re.compile(r"\.?[\w@][\w@.-]*+(?:/\.?[\w@][\w@.-]*+)*+", re.ASCII)  # needs no quotes, and has no `..`
@@ -19,7 +19,7 @@ _PRIVATE_NAMES = (
 )
 
 
-class Site(NamedTuple):
+class StaticSite(NamedTuple):
     """A directory of the project, which is served below the path ``base``. Unknown paths get ``fallback``, if any."""
 
     directory: str
@@ -28,17 +28,17 @@ class Site(NamedTuple):
     is_source: bool = False  # it was not made by a build, so it may also hold private files
 
 
-def plain_site(project: Project) -> Site | None:
+def plain_site(project: SourceTree) -> StaticSite | None:
     """Return the directory with the front page. A Staticfile can name it, as for Cloud Foundry."""
     settings = dict(re.findall(r"""(?m)^(\w++): *+["']?([^\s"']*)""", project.read("Staticfile")))
     root = posixpath.normpath(settings.get("root", "..")).strip("/")
     directories = (root,) if PLAIN_PATH.fullmatch(root) else _DIRECTORIES
     directory = next((each for each in directories if project.has(posixpath.join(each, "index.html"))), None)
     is_single_page = settings.get("index_fallback") == "true" or settings.get("pushstate") == "enabled"
-    return None if directory is None else Site(directory, "index.html" * is_single_page, is_source=True)
+    return None if directory is None else StaticSite(directory, "index.html" * is_single_page, is_source=True)
 
 
-def check_site(project: Project, site: Site) -> None:
+def check_site(project: SourceTree, site: StaticSite) -> None:
     """Raise BadRequest if the files are the source of something else, which nginx would serve unprocessed."""
     paths = (*project.names(), *project.walk(site.directory, 1))
     if code := next((each for each in paths if each.endswith(_SERVER_CODE)), ""):
@@ -53,7 +53,7 @@ def check_site(project: Project, site: Site) -> None:
         )
 
 
-def static_lines(site: Site, stage: str = "") -> Iterator[str]:
+def static_lines(site: StaticSite, stage: str = "") -> Iterator[str]:
     """The files come from /app in ``stage``, or else from the project.
 
     The last step fails the build without a front page, because a release accepts the status 403 or 404.

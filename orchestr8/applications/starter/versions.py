@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.errors import BadRequest
 
 # The digits in a name such as venv311, pypy3.10 or lts/-1 are not a version of the image.
@@ -13,7 +13,7 @@ _VERSION = re.compile(r"(?<![\w.-])(?:v|c?python-?)?([0-9]{1,4}(?:\.[0-9]{1,4}){
 
 
 def base_image(
-    name: str, default: str, project: Project, stated: Mapping[str, str], aliases: Mapping[str, str] | None = None
+    name: str, default: str, project: SourceTree, stated: Mapping[str, str], aliases: Mapping[str, str] | None = None
 ) -> str:
     """``stated`` maps files to the versions in them, in order of precedence. Raises BadRequest.
 

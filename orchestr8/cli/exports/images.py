@@ -28,7 +28,7 @@ from orchestr8.cli.data.image_distribution import (
 from orchestr8.cli.data.volumes.common import IDLE_TIMEOUT_SECONDS
 from orchestr8.cli.exports.directory import ExportedImage
 from orchestr8.cli.exports.portable import image_fields
-from orchestr8.cli.exports.renaming import Placement
+from orchestr8.cli.exports.renaming import ImportPlace
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import INVALID_MANIFEST, Failure
 from orchestr8.cli.transport.cluster import Cluster
@@ -81,7 +81,7 @@ class ImageImport:
     The image gets a private ``name``, because its old one could replace an image that other namespaces run.
     """
 
-    def __init__(self, cluster: Cluster, image: ExportedImage, old: Placement, new: Placement) -> None:
+    def __init__(self, cluster: Cluster, image: ExportedImage, old: ImportPlace, new: ImportPlace) -> None:
         self._cluster, self._namespace, self.image = cluster, new.namespace, image
         loaded, reference = cluster.api.get(LOADED_IMAGES)["items"], parse(image.name)
         repository = reference.repository.rpartition("/")[2]

@@ -45,7 +45,7 @@ from orchestr8.cli.exports.portable import (
     pod_specs,
     ref_of,
 )
-from orchestr8.cli.exports.renaming import Placement, Renaming
+from orchestr8.cli.exports.renaming import ImportPlace, Renaming
 from orchestr8.cli.exports.validation import check_manifests, read_manifests
 from orchestr8.cli.objects.operations.rollout_waits import wait_rolled_out
 from orchestr8.cli.objects.site import HttpsSite, wait_for_sites
@@ -98,9 +98,9 @@ class _Import:
 
     def __init__(self, cluster: Cluster, export: StoredExport, options: ImportOptions) -> None:
         self._cluster, self._export, self._options, index = cluster, export, options, export.index
-        old = Placement(index.namespace, index.application, index.project)
+        old = ImportPlace(index.namespace, index.application, index.project)
         name = options.name or old.name
-        new = Placement(cluster.namespace, name, old.project and (old.project if name == old.name else name))
+        new = ImportPlace(cluster.namespace, name, old.project and (old.project if name == old.name else name))
         self._mark = f"{index.id}-{digest([name, options.host])}"
         self._live = {
             ref_of(each): each for kind in KINDS for each in cluster.list(cluster.find(kind.lower()), new.namespace)

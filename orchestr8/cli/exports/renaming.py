@@ -42,7 +42,7 @@ _PROJECT_SUFFIX = re.compile(r"(-[a-z0-9-]+)?-ingress(-tls(-\d+)?)?|-inputs-dige
 _ANNOTATED_SECRETS = ("auth-secret", "auth-tls-secret")
 
 
-class Placement(NamedTuple):
+class ImportPlace(NamedTuple):
     """An application's place. ``project`` is its label if it is a Compose project."""
 
     namespace: str
@@ -53,8 +53,8 @@ class Placement(NamedTuple):
 class Renaming(NamedTuple):
     """``names`` has the objects that get another name, ``hosts`` the host names, and ``images`` the images."""
 
-    old: Placement
-    new: Placement
+    old: ImportPlace
+    new: ImportPlace
     names: Mapping[Ref, str]
     hosts: Mapping[str, str]
     images: Mapping[str, str]
@@ -64,7 +64,7 @@ class Renaming(NamedTuple):
 
 
 def choose_names(
-    documents: Sequence[Document], old: Placement, new: Placement, taken: Collection[Ref], imported: Collection[Ref]
+    documents: Sequence[Document], old: ImportPlace, new: ImportPlace, taken: Collection[Ref], imported: Collection[Ref]
 ) -> dict[Ref, str]:
     """Return the new names. ``taken`` are in use by others, and ``imported`` by an earlier attempt of this import."""
     if new.name == old.name:
@@ -97,7 +97,7 @@ def choose_names(
     return names
 
 
-def choose_hosts(documents: Sequence[Document], old: Placement, host: str) -> dict[str, str]:
+def choose_hosts(documents: Sequence[Document], old: ImportPlace, host: str) -> dict[str, str]:
     """Return the names that replace the application's if its main one becomes ``host``. Raises BadRequest."""
     site = Ref("Ingress", ingress_name(old.name) if old.project else old.name)
     main = next((name for each in documents if ref_of(each) == site for name in ingress_hosts(each)), "")

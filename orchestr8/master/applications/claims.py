@@ -94,11 +94,12 @@ async def _check_not_misnamed(api: RequesterApi, claim: PersistentVolumeClaim) -
     meant = name.removeprefix(f"{claim.metadata.labels.get(APPLICATION_LABEL)}-")
     other = await api.get(PersistentVolumeClaim, meant) if meant != name and "-" in meant else None
     if other is not None and (owner := other.metadata.labels.get(APPLICATION_LABEL)):
-        copy_data = f"orchestr8 volume backup {meant} -n {namespace} -o {meant}.tar"
+        save = f"orchestr8 volume backup {shlex.quote(meant)} -n {namespace} -o {shlex.quote(f'{meant}.tar')}"
+        load = f"orchestr8 volume restore {shlex.quote(name)} {shlex.quote(f'{meant}.tar')} -n {namespace}"
         raise OperationFailed(
             f"nothing was deployed, because the new claim {name} would start empty: {meant} belongs to {owner}",
-            f"to use that data, deploy with `--name {owner}`. To copy it, run `{copy_data}`, deploy with "
-            f"`--deleted-data ignore`, and run `orchestr8 volume restore {name} {meant}.tar -n {namespace}`",
+            f"to use that data, deploy with `--name {shlex.quote(owner)}`. To copy it, run `{save}`, deploy with "
+            f"`--deleted-data ignore`, and run `{load}`",
             BAD_OPTION,
         )
 

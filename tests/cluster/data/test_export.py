@@ -135,6 +135,7 @@ def _apply_files(server, export, tmp_path):
         )
 
 
+@pytest.mark.cannot("read a neighbour's objects or data, unless the export had `--include-shared`")
 def test_directory_deploy_moves_with_its_database(cluster, other_cluster, here, tmp_path):
     image, export = database_images.push(cluster, _POSTGRES), tmp_path / "export"
     source = _project(tmp_path / "shop", image, _SHOP)

@@ -9,9 +9,9 @@ from contextlib import suppress
 from orchestr8 import limits
 from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
-from orchestr8.applications.databases.dumps.postgres_settings import Target as Database
+from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase as Database
 from orchestr8.errors import BadRequest
-from tests.fuzz.target import Target
+from tests.fuzz.target import TargetDatabase
 
 _STATEMENT = re.compile(rb"select [\w.(]+'([0-9a-f]+)', 'hex'\), [\w.()]+ \\gexec \\\\ ")
 _SEEDS = (
@@ -44,7 +44,7 @@ def run(data: bytes) -> None:
                 is_copying = any(re.match(rb"(?is)COPY\s.*FROM\s+stdin\b", each) for each in texts[-1:])
 
 
-TARGET = Target(
+TARGET = TargetDatabase(
     run,
     seeds=lambda: _SEEDS,
     max_bytes=64 * limits.KIB,

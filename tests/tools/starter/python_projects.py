@@ -11,7 +11,7 @@ from pathlib import Path
 from orchestr8.applications.procfile import effective_procfile
 from orchestr8.applications.procfile_options import procfile_options
 from orchestr8.applications.starter.dockerfile import compose_starter
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
 from orchestr8.errors import BadRequest
 from orchestr8.util.trees import remove_tree
@@ -155,7 +155,7 @@ def python_trials(names: Sequence[str]) -> Iterator[Trial]:
 
 def with_release(trial: Trial) -> Trial:
     """Add the release command that `deploy` would run, and an empty volume that it shares with the server."""
-    project = Project(FilesOnDisk(trial.directory))
+    project = SourceTree(FilesOnDisk(trial.directory))
     try:
         procfile = effective_procfile(compose_starter(project).dockerfile, lambda: project.read("Procfile"))
     except BadRequest:

@@ -23,7 +23,7 @@ from urllib.parse import urljoin
 from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.applications.starter.dockerfile import compose_starter
-from orchestr8.applications.starter.project import Project
+from orchestr8.applications.starter.project import SourceTree
 from orchestr8.applications.starter.public_variables import public_arguments
 from orchestr8.cli.applications.builds.context import BuildContext
 from orchestr8.cli.applications.deploy.starter import FilesOnDisk
@@ -72,7 +72,7 @@ def run_trial(trial: Trial) -> Outcome:
         source, image = Path(scratch, "source"), f"localhost/trial-{trial.name}"
         shutil.copytree(trial.directory, source, symlinks=True, ignore=shutil.ignore_patterns("node_modules"))
         try:
-            starter = compose_starter(Project(FilesOnDisk(trial.directory), trial.build_args, trial.variables))
+            starter = compose_starter(SourceTree(FilesOnDisk(trial.directory), trial.build_args, trial.variables))
         except BadRequest as error:
             return Outcome("refused", error.message)
         (source / "Dockerfile").write_text(starter.dockerfile)

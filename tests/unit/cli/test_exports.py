@@ -13,12 +13,12 @@ from orchestr8.applications.objects import ApplicationVolume, DeployOptions, app
 from orchestr8.cli.exports import portable, renaming
 from orchestr8.cli.exports.directory import OBJECTS, ExportIndex, NewExport, StoredExport
 from orchestr8.cli.exports.portable import ref_of
-from orchestr8.cli.exports.renaming import Placement, Renaming
+from orchestr8.cli.exports.renaming import ImportPlace, Renaming
 from orchestr8.cli.output.failures import Failure
 from orchestr8.compose.coolify.generated import USED_VALUES, new_secrets
 from orchestr8.compose.objects import labels, new_object
 
-_OLD = Placement("old", "shop")
+_OLD = ImportPlace("old", "shop")
 _TAR = "volumes/data.tar"
 
 
@@ -51,7 +51,7 @@ def _container(workload):
 
 def test_application_next_to_its_original_shares_nothing_with_it():
     originals = set(map(ref_of, _shop()))
-    objects = _renamed(Placement("old", "trial"), originals, "trial.test")
+    objects = _renamed(ImportPlace("old", "trial"), originals, "trial.test")
     assert originals.isdisjoint(map(ref_of, objects.values()))
     text = json.dumps([*objects.values()])
     assert "shop" not in text and '"db"' not in text
@@ -61,14 +61,14 @@ def test_application_next_to_its_original_shares_nothing_with_it():
 
 
 def test_database_keeps_its_name_and_password_in_another_namespace():
-    objects = _renamed(Placement("new", "trial"))
+    objects = _renamed(ImportPlace("new", "trial"))
     assert base64.b64decode(objects["secret/db"]["data"]["DATABASE_PASSWORD"]) == b"secret"
     values = {each["name"]: each.get("value") for each in _container(objects["deployment/trial"])["env"]}
     assert (values["SELF"], values["SITE"]) == ("http://trial.new.svc", "shop.test")
 
 
 def test_renamed_worker_still_follows_every_variable():
-    objects = _renamed(Placement("old", "trial"), set(map(ref_of, _shop())), "trial.test")
+    objects = _renamed(ImportPlace("old", "trial"), set(map(ref_of, _shop())), "trial.test")
     main, worker = objects["deployment/trial"], objects["deployment/trial-worker"]
     assert is_up_to_date(worker, main) and _container(worker)["env"] == _container(main)["env"]
     _container(main)["env"] = [{"name": "SITE", "value": "later"}]
@@ -76,7 +76,7 @@ def test_renamed_worker_still_follows_every_variable():
 
 
 def test_repeated_import_keeps_a_new_name_after_the_old_one_became_free():
-    names = renaming.choose_names(_shop(), _OLD, Placement("old", "trial"), (), {Ref("Secret", "trial-db")})
+    names = renaming.choose_names(_shop(), _OLD, ImportPlace("old", "trial"), (), {Ref("Secret", "trial-db")})
     assert names[Ref("Deployment", "db")] == "trial-db"
 
 
@@ -100,7 +100,7 @@ def test_generated_passwords_of_a_template_follow_its_name():
     values = {"SERVICE_PASSWORD_GIVEN": "typed", "SERVICE_PASSWORD_NEW": ""}
     secrets = [each for project in ("wiki", "other") for each in new_secrets(project, values, {}, b"seed")]
     objects, _ = portable.select_objects("wiki", [claim, *secrets])
-    old, new = Placement("old", "wiki", "wiki"), Placement("new", "notes", "notes")
+    old, new = ImportPlace("old", "wiki", "wiki"), ImportPlace("new", "notes", "notes")
     plan = Renaming(old, new, renaming.choose_names(objects, old, new, (), ()), {}, {})
     names = {ref_of(each).name for each in renaming.rename_objects(objects, plan, str)}
     assert names == {"data", "notes-service-password-given", "notes-service-password-new"}

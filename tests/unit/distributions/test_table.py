@@ -116,4 +116,8 @@ def test_launcher_finds_the_authorities_of_every_distribution():
 def test_no_other_module_has_a_command_of_a_package_manager():
     command = ["grep", "-rlE", r"(apt|apt-get|dnf) (install|remove|upgrade) [^o]|update-grub", "--include=*.py"]
     found = subprocess.run([*command, "orchestr8"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    assert found.split() == ["orchestr8/distributions/table.py"]
+    # The starter's command runs in an image, which is Debian whatever the host has.
+    assert sorted(found.split()) == [
+        "orchestr8/applications/starter/instructions.py",
+        "orchestr8/distributions/table.py",
+    ]

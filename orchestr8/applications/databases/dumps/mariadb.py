@@ -13,7 +13,7 @@ from orchestr8.applications.databases.dumps.scanner import Statement
 from orchestr8.applications.databases.dumps.translation import (
     END_OF_INPUT,
     SEVERAL_DATABASES,
-    Token,
+    SqlToken,
     Translator,
     decode,
     encode,
@@ -65,7 +65,7 @@ class MariadbTranslator(Translator):
         yield b"\n" * (lexer.line - line)
         yield b"commit%s\n%s\n" % (lexer.delimiter, END_OF_INPUT.encode())  # the dump may have turned autocommit off
 
-    def _tokenize(self, statement: Statement) -> Iterator[Token]:
+    def _tokenize(self, statement: Statement) -> Iterator[SqlToken]:
         return self._lexer.tokenize(statement)
 
     def _translate_statement(self, statement: Statement) -> bytes:
@@ -107,7 +107,7 @@ class MariadbTranslator(Translator):
             raise BadRequest(SEVERAL_DATABASES)
         self._used = name
 
-    def _translate_database(self, statement: Statement, tokens: list[Token], words: list[str]) -> bytes:
+    def _translate_database(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bytes:
         """Keep the default character set and collation, which new tables and routines get."""
         options = b""
         for at, word in enumerate(words):
@@ -116,7 +116,7 @@ class MariadbTranslator(Translator):
                 options += encode(f" {'COLLATE' if word == 'collate' else 'CHARACTER SET'} {self._collation(name)}")
         return options and b"ALTER DATABASE" + options
 
-    def _adapt(self, statement: Statement, tokens: list[Token], words: list[str]) -> bytes:
+    def _adapt(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bytes:
         changes = list(_definer(tokens, words))
         plain = replace_spans(statement.text, changes), replace_spans(statement.code, changes)
         named = Statement(*plain, statement.line)
@@ -139,7 +139,7 @@ class MariadbTranslator(Translator):
         return replace_spans(statement.text, changes)
 
     def _remove_database(
-        self, named: Statement, statement: Statement, tokens: list[Token], kind: str
+        self, named: Statement, statement: Statement, tokens: list[SqlToken], kind: str
     ) -> Iterator[_Change]:
         source = self._used or self._lexer.database
         for at in database_qualifiers(tokens, source):
@@ -164,7 +164,7 @@ class MariadbTranslator(Translator):
                 self._warn("these build SQL with the old database's name, which is now app: {}", self._title(named))
 
     def _adapt_mysql_table(
-        self, named: Statement, statement: Statement, tokens: list[Token], words: list[str]
+        self, named: Statement, statement: Statement, tokens: list[SqlToken], words: list[str]
     ) -> Iterator[_Change]:
         for at, token in enumerate(tokens):
             if token.word == "json" and self._lexer.major_version in (5, 8, 9):
@@ -182,7 +182,7 @@ class MariadbTranslator(Translator):
                     "than MySQL: remove that clause, or run MySQL from its own image"
                 )
 
-    def _map_collations(self, statement: Statement, tokens: list[Token], words: list[str]) -> Iterator[_Change]:
+    def _map_collations(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> Iterator[_Change]:
         for at, token in enumerate(tokens):
             if {"collate", "collation_connection"} & set(words[max(0, at - 2) : at]):
                 name = _value(statement, token)
@@ -196,7 +196,7 @@ class MariadbTranslator(Translator):
         self._warn("used MariaDB's equivalents of MySQL's collations: {}", f"{mapped} for {found[0]}")
         return mapped
 
-    def _read_variables(self, statement: Statement, tokens: list[Token], words: list[str]) -> None:
+    def _read_variables(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> None:
         """Follow the variables that change how the client splits statements. A dump saves and restores them."""
         ends = [*(at for at, word in enumerate(words) if word == ","), len(words)]
         for start, end in zip([0, *ends], ends, strict=False):
@@ -227,7 +227,7 @@ class MariadbTranslator(Translator):
             yield self._lexer.delimiter.join([save, b" /*!\\C %s */" % encode(wanted), restore, b""])
 
 
-def _definer(tokens: list[Token], words: list[str]) -> Iterator[_Change]:
+def _definer(tokens: list[SqlToken], words: list[str]) -> Iterator[_Change]:
     head = words[: _HEAD_TOKENS - 2]
     if words[0] in ("create", "alter") and "definer" in head and "table" not in head:
         at = head.index("definer")
@@ -244,5 +244,5 @@ def _variable(words: list[str]) -> str:
     return "".join(names) if len(names) == 2 and names[0] == "@" else "".join(names[-1:])
 
 
-def _value(statement: Statement, token: Token) -> str:
+def _value(statement: Statement, token: SqlToken) -> str:
     return decode(statement.text[token.start + 1 : token.end - 1]) if token.word == "'" else unquote(token.word)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from orchestr8.applications.databases.dumps.scanner import INCOMPLETE, Scanner, Statement
-from orchestr8.applications.databases.dumps.translation import Token, decode
+from orchestr8.applications.databases.dumps.translation import SqlToken, decode
 from orchestr8.errors import BadRequest
 
 # A repeated group has an upper bound, because the engine keeps a record of each repetition.
@@ -64,7 +64,7 @@ class MariadbLexer(Scanner):
                 raise BadRequest(INCOMPLETE)
         self.check_complete()
 
-    def tokenize(self, statement: Statement) -> Iterator[Token]:
+    def tokenize(self, statement: Statement) -> Iterator[SqlToken]:
         """Yield the tokens, including those inside conditional comments."""
         code, position = statement.code, 0
         while found := _TOKEN.search(code, position):
@@ -72,11 +72,11 @@ class MariadbLexer(Scanner):
             if text in (b"'", b'"', b"`"):
                 position = self._end_of_quoted(code, position, text)
                 is_name = text == b"`" or (text == b'"' and self.has_ansi_quotes)
-                yield Token(decode(statement.text[start:position]) if is_name else "'", start, position)
+                yield SqlToken(decode(statement.text[start:position]) if is_name else "'", start, position)
             elif text == b"/*":
                 position = index + 2 if (index := code.find(b"*/", position)) >= 0 else len(code)
             elif not text.startswith((b"#", b"--", b"/*", b"*/")):
-                yield Token(decode(statement.text[start:position].lower()), start, position)
+                yield SqlToken(decode(statement.text[start:position].lower()), start, position)
 
     def _has_escapes(self, quote: bytes) -> bool:
         return self.has_escapes and (quote == b"'" or (quote == b'"' and not self.has_ansi_quotes))

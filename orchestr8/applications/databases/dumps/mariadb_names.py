@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from orchestr8.applications.databases.dumps.translation import Token, unquote
+from orchestr8.applications.databases.dumps.translation import SqlToken, unquote
 
 _BEFORE_OBJECT = frozenset(
     {"call", "event", "exists", "from", "function", "insert", "into", "join", "procedure", "references", "replace"}
@@ -21,7 +21,7 @@ _WITH_FROM = frozenset({"extract", "substr", "substring", "trim"})
 _ON_SEQUENCE = frozenset({"lastval", "nextval", "setval"})
 
 
-def database_qualifiers(tokens: Sequence[Token], source: str) -> Iterator[int]:
+def database_qualifiers(tokens: Sequence[SqlToken], source: str) -> Iterator[int]:
     """Yield the index of each token that names a database, given the name of the dump's own."""
     words = ["", "", *(each.word for each in tokens), "", "", ""]
     local = {unquote(word).lower() for word, following in pairwise(words) if following != "."}

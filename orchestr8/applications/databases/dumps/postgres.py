@@ -14,7 +14,7 @@ from orchestr8.applications.databases.dumps.postgres_settings import (
     DEFAULT_PATH,
     NOT_COPIED,
     Setting,
-    Target,
+    TargetDatabase,
     completed_path,
     quote_name,
     sorts_alike,
@@ -31,7 +31,7 @@ from orchestr8.applications.databases.dumps.scanner import Statement
 from orchestr8.applications.databases.dumps.translation import (
     END_OF_INPUT,
     SEVERAL_DATABASES,
-    Token,
+    SqlToken,
     Translator,
     decode,
     encode,
@@ -57,7 +57,9 @@ _LEFT_OUT = "left out what belongs to the hosting provider or needs a superuser:
 
 
 class PostgresTranslator(Translator):
-    def __init__(self, dump: Iterable[bytes], target: Target, *, replace: bool, skipped: Sequence[str] = ()) -> None:
+    def __init__(
+        self, dump: Iterable[bytes], target: TargetDatabase, *, replace: bool, skipped: Sequence[str] = ()
+    ) -> None:
         self._lexer = PostgresLexer(dump)
         super().__init__(skipped)
         self._target, self._replace = target, replace
@@ -104,7 +106,7 @@ class PostgresTranslator(Translator):
             yield from as_constant(text)
         yield f"commit;\n\\echo {END_OF_INPUT}\n".encode()
 
-    def _tokenize(self, statement: Statement) -> Iterator[Token]:
+    def _tokenize(self, statement: Statement) -> Iterator[SqlToken]:
         return self._lexer.tokenize(statement)
 
     def _read_command(self, command: Statement) -> None:
@@ -143,7 +145,7 @@ class PostgresTranslator(Translator):
                 raise BadRequest(SEVERAL_DATABASES)
             self._source = self._connected[-1]
 
-    def _read_environment(self, statement: Statement, tokens: list[Token], words: list[str]) -> bool:
+    def _read_environment(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bool:
         """Read a statement about the session, roles or the database itself. Return whether to leave it out."""
         match words:
             case ["rollback" | "abort", *_] | ["prepare", "transaction", *_]:
@@ -187,7 +189,7 @@ class PostgresTranslator(Translator):
                 return False
         return True
 
-    def _read_setting(self, statement: Statement, tokens: list[Token], words: list[str]) -> None:
+    def _read_setting(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> None:
         if words[1] == "database" and words[-3:-1] == ["owner", "to"]:
             self._database_owners.add(unquote(words[-1]))
         if (start := next(indexes_of(words[:-2], "set"), None)) is None or words[start + 1] == "tablespace":
@@ -205,7 +207,7 @@ class PostgresTranslator(Translator):
         if re.fullmatch(r"app\.[\w.]{1,100}", name, re.ASCII):
             self._parameters[name] = None
 
-    def _is_left_out(self, statement: Statement, tokens: list[Token], words: list[str]) -> bool:
+    def _is_left_out(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bool:
         match words:
             case ["create", "event", "trigger", name, *_]:
                 self._warn(_LEFT_OUT, f"event trigger {name}")
@@ -245,7 +247,7 @@ class PostgresTranslator(Translator):
             self._extensions[name] = schema
         return True
 
-    def _is_providers(self, statement: Statement, tokens: list[Token], words: list[str]) -> bool:
+    def _is_providers(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bool:
         """A table that the dump itself creates is always kept, with whatever belongs to it."""
         subject = subject_of(words)
         if words[:5] == ["select", "pg_catalog", ".", "setval", "("] and words[5:]:
@@ -293,7 +295,7 @@ class PostgresTranslator(Translator):
             f"rows, add --skip {quote(self._title(statement))}"
         )
 
-    def _adapt(self, statement: Statement, tokens: list[Token], words: list[str]) -> bytes:
+    def _adapt(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bytes:
         text = statement.text
         match words:
             case ["create", "schema" | "extension", name, *rest]:
@@ -323,7 +325,7 @@ class PostgresTranslator(Translator):
                     self._prepare_parameter(unquote(words[at + 1]).lower())
         return text
 
-    def _adapt_policy(self, statement: Statement, tokens: list[Token], words: list[str]) -> bytes:
+    def _adapt_policy(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bytes:
         """Give the policies of a table's owner to app, and have the script create the other roles."""
         table, end = (
             subject_of(words),

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from orchestr8.applications.databases.dumps.scanner import INCOMPLETE, Scanner, Statement
-from orchestr8.applications.databases.dumps.translation import Token, decode, unquote
+from orchestr8.applications.databases.dumps.translation import SqlToken, decode, unquote
 from orchestr8.errors import BadRequest
 
 # A repeated group has an upper bound, because the engine keeps a record of each repetition.
@@ -69,7 +69,7 @@ class PostgresLexer(Scanner):
             yield self.take()
         raise BadRequest(INCOMPLETE)
 
-    def tokenize(self, statement: Statement) -> Iterator[Token]:
+    def tokenize(self, statement: Statement) -> Iterator[SqlToken]:
         code, position = statement.code, 0
         while found := _TOKEN.search(code, position):
             start, position, text = found.start(), found.end(), found[0]
@@ -80,17 +80,17 @@ class PostgresLexer(Scanner):
             elif text.endswith(b"'") and not text.startswith(b"--"):
                 has_escapes = len(text) > 1 or not self.has_standard_strings
                 position = _end_of_escaped(code, position) if has_escapes else _end_of_quoted(code, position, text)
-                yield Token("'", start, position)
+                yield SqlToken("'", start, position)
             elif text == b'"':
                 position = _end_of_quoted(code, position, text)
-                yield Token(decode(statement.text[start:position]), start, position)
+                yield SqlToken(decode(statement.text[start:position]), start, position)
             elif text.startswith(b"$") and len(text) > 1:
                 position = index + len(text) if (index := code.find(text, position)) >= 0 else len(code)
-                yield Token("'", start, position)
+                yield SqlToken("'", start, position)
             elif not text.startswith(b"--"):
-                yield Token(decode(statement.text[start:position].lower()), start, position)
+                yield SqlToken(decode(statement.text[start:position].lower()), start, position)
 
-    def value(self, statement: Statement, token: Token) -> str:
+    def value(self, statement: Statement, token: SqlToken) -> str:
         """Return a name, or the contents of a string as pg_dump writes it."""
         if token.word != "'":
             return unquote(token.word)

@@ -19,7 +19,7 @@ NOT_COPIED = (
 )
 
 
-class Target(NamedTuple):
+class TargetDatabase(NamedTuple):
     """The database that receives a dump."""
 
     extensions: Sequence[str] = ()
@@ -27,7 +27,7 @@ class Target(NamedTuple):
     locale: str = ""
 
     @classmethod
-    def parse(cls, output: str) -> Target:
+    def parse(cls, output: str) -> TargetDatabase:
         """Read the output of DESCRIBE_POSTGRES."""
         extensions, locale, path = (*output.split("\n", 2), "", "")[:3]
         names = re.findall(r'(?:"[^"]*")+|[^\s,"]+', path)

@@ -15,7 +15,7 @@ _TITLE_ENDS = ("(", "=", "as", "from", "is", "like", "partition", "select", "usi
 _TITLE_TOKENS, _MOST_TITLES, _MOST_NAMES, _NAME_CHARS = 12, 200_000, 50, 200
 
 
-class Token(NamedTuple):
+class SqlToken(NamedTuple):
     """``word`` is in lower case unless it is quoted. For a string, it is only the quote."""
 
     word: str
@@ -62,7 +62,7 @@ class Translator(ABC):
         """Yield the input of the import script. Raises BadRequest."""
 
     @abstractmethod
-    def _tokenize(self, statement: Statement) -> Iterator[Token]: ...
+    def _tokenize(self, statement: Statement) -> Iterator[SqlToken]: ...
 
     def script_arguments(self) -> list[str]:
         """Return what the script must prepare, once the whole dump has been translated."""

@@ -19,7 +19,7 @@ from shlex import quote
 from orchestr8.applications.databases.dumps import scripts
 from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.postgres import REFUSED_SETTING, PostgresTranslator
-from orchestr8.applications.databases.dumps.postgres_settings import Target, quote_name
+from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase, quote_name
 from orchestr8.applications.databases.dumps.translation import Translator
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import CONTAINER, Database
@@ -73,7 +73,7 @@ class DumpTransfer:
         undo = ""
         translator: Translator | None = None
         try:
-            target = Target.parse(self._output(scripts.DESCRIBE_POSTGRES, ())) if self._is_postgres else None
+            target = TargetDatabase.parse(self._output(scripts.DESCRIBE_POSTGRES, ())) if self._is_postgres else None
             translator = _translator(self._read(path, has_data=False), target, replace, skipped)
             deque(translator.translate(), maxlen=0)  # checks the file
             arguments = ["replace" if replace else "", *translator.script_arguments()]
@@ -194,7 +194,9 @@ class DumpTransfer:
             raise _ScriptFailed(status, received[STDERR].decode(errors="replace"))
 
 
-def _translator(dump: Iterable[bytes], target: Target | None, replace: bool, skipped: Sequence[str]) -> Translator:
+def _translator(
+    dump: Iterable[bytes], target: TargetDatabase | None, replace: bool, skipped: Sequence[str]
+) -> Translator:
     if target is None:
         return MariadbTranslator(dump, skipped=skipped)
     return PostgresTranslator(dump, target, replace=replace, skipped=skipped)

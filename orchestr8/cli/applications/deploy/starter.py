@@ -12,7 +12,7 @@ import click
 
 from orchestr8.api.images.builds import DOCKERFILE_NAMES
 from orchestr8.applications.starter.dockerfile import compose_starter
-from orchestr8.applications.starter.project import FILE_BYTES, Project
+from orchestr8.applications.starter.project import FILE_BYTES, SourceTree
 from orchestr8.cli.applications.builds.context import read_text
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import Failure
@@ -51,7 +51,7 @@ def ensure_dockerfile(
         return
     missing = f"cannot build {directory}: {directory / 'Dockerfile'} does not exist"
     try:
-        starter = compose_starter(Project(FilesOnDisk(directory), build_args, variables))
+        starter = compose_starter(SourceTree(FilesOnDisk(directory), build_args, variables))
     except BadRequest as error:
         raise Failure(
             f"{missing}, and {error.message}", "see 'Without a Dockerfile' in docs/guide/builds.md"

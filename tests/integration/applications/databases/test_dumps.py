@@ -10,7 +10,7 @@ import pytest
 from orchestr8.applications.databases.dumps import scripts
 from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
-from orchestr8.applications.databases.dumps.postgres_settings import Target
+from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.cli.output.failures import Failure
 from tests.cluster.api import until
@@ -114,7 +114,7 @@ def _state(server: Server) -> list[str]:
 def test_postgres_imports_all_or_nothing(postgres: Server) -> None:
     empty = _state(postgres)
     assert 'line 13: ERROR:  column "first"' in _refusal(postgres, _DUMP + "select first;\nselect second;")
-    translator = PostgresTranslator([_HOSTED.encode()], Target(), replace=False)
+    translator = PostgresTranslator([_HOSTED.encode()], TargetDatabase(), replace=False)
     unfinished = b"".join(list(translator.translate())[:-1]).decode()  # the client has left
     assert (
         postgres.container.run(scripts.IMPORT_POSTGRES, "", *translator.script_arguments(), stdin=unfinished).returncode

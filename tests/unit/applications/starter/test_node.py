@@ -11,7 +11,7 @@ import pytest
 
 from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.node_frameworks import FRAMEWORKS
-from orchestr8.applications.starter.project import FilesInMemory, Project
+from orchestr8.applications.starter.project import FilesInMemory, SourceTree
 from orchestr8.applications.starter.public_variables import public_arguments
 from orchestr8.errors import BadRequest
 from tests.support.starter import compose_dockerfile
@@ -184,11 +184,11 @@ def test_only_public_variables_reach_the_build():
     ],
 )
 def test_an_env_file_reaches_the_build_unless_the_image_could_keep_a_secret(files, is_uploaded):
-    starter = compose_starter(Project(FilesInMemory(files)))
+    starter = compose_starter(SourceTree(FilesInMemory(files)))
     assert ("!.env" in starter.dockerignore, not starter.warnings) == (is_uploaded, is_uploaded)
 
 
 @pytest.mark.parametrize("path", ["../a", "/a", "b/../../a", "a/b", "a\0"])
 def test_no_path_leaves_the_project(path):
-    project = Project(FilesInMemory({"a": "text", "b/c": ""}))
+    project = SourceTree(FilesInMemory({"a": "text", "b/c": ""}))
     assert (project.has(path), project.read(path), project.names(path)) == (False, "", [])

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from orchestr8.applications.starter.dockerfile import compose_starter
-from orchestr8.applications.starter.project import FilesInMemory, Project
+from orchestr8.applications.starter.project import FilesInMemory, SourceTree
 from orchestr8.errors import BadRequest
 from tests.support.starter import compose_dockerfile
 
@@ -151,7 +151,7 @@ def test_django_gets_its_production_settings_in_a_subdirectory():
         "site/shop/settings/dev.py": "",
         "site/shop/settings/production.py": "from .base import *\nDEBUG = False",
     }
-    starter = compose_starter(Project(FilesInMemory(PIP | files)))
+    starter = compose_starter(SourceTree(FilesInMemory(PIP | files)))
     for each in (
         "DJANGO_SETTINGS_MODULE=shop.settings.production",
         "PYTHONPATH=/app/site:/app ",
@@ -201,7 +201,7 @@ def test_uploads_move_to_a_volume_unless_they_have_one(root, mounts, expected, m
     ],
 )
 def test_risky_settings_get_a_warning(files, expected):
-    (warning,) = compose_starter(Project(FilesInMemory(files), variables=["DATABASE_URL"])).warnings
+    (warning,) = compose_starter(SourceTree(FilesInMemory(files), variables=["DATABASE_URL"])).warnings
     assert expected in warning
 
 

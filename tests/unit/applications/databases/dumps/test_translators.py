@@ -14,7 +14,7 @@ from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.mariadb_lexer import MariadbLexer
 from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
 from orchestr8.applications.databases.dumps.postgres_lexer import PostgresLexer
-from orchestr8.applications.databases.dumps.postgres_settings import Target
+from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase
 from orchestr8.errors import BadRequest
 from tests.support.hostile_sql import Generator
 from tests.support.seeds import seeds
@@ -23,7 +23,7 @@ MANY = 30_000
 
 
 def _postgres(chunks: Iterable[bytes]) -> PostgresTranslator:
-    return PostgresTranslator(chunks, Target(), replace=False)
+    return PostgresTranslator(chunks, TargetDatabase(), replace=False)
 
 
 def _statements(dump: str) -> list[str]:
