@@ -61,7 +61,10 @@ def test_postgres_imports_a_directory_and_names_what_it_leaves_out(
         CREATE EXTENSION citext WITH SCHEMA extensions; CREATE TABLE public.t AS SELECT 'A'::extensions.citext AS a;
         CREATE EVENT TRIGGER watch ON ddl_command_end EXECUTE FUNCTION _heroku.watch(); CREATE LANGUAGE unknown;"""
     )
+    here.shell("-c", "create table mine as select 1")
     printed = here.run("database", "import", "db", str(tmp_path / "hosted.sql"), "--skip", "create language")
+    assert here.shell("-Atc", "table mine") == "1"
+    assert here.run("exec", "deploy/db", "--", "sh", "-c", 'echo "$#$2"', "sh", "", "b").strip() == "2b"
     assert "event trigger watch" in printed and "log_statement" in printed and "CREATE LANGUAGE unknown" in printed
     script = "cd /tmp; pg_dump -U app -Fd -f dump; tar -c dump | base64"
     archive = base64.b64decode(here.run("exec", "deploy/db", "--", "sh", "-ec", script))

@@ -366,7 +366,7 @@ class PostgresTranslator(Translator):
         if locales and self._replace:
             yield b"alter database app reset all"
             path = DEFAULT_PATH
-        owners = self._database_owners or set(self._owners.values())
+        owners = self._database_owners or set(self._owners.values()) - {""}
         is_path_known = False
         for setting in sorted(self._settings, key=lambda each: (bool(each.role), bool(each.database))):
             if setting.database in others:

@@ -49,6 +49,7 @@ end \$\$"""
 # The other arguments are lists of names, which prepare_import.sql describes. It prints the commands that undo it.
 # The scripts of PostGIS return to the session's first search path, which must therefore not be empty.
 IMPORT_POSTGRES = rf"""admin() {{ PGUSER=postgres PGDATABASE=app psql -XqAt -v ON_ERROR_STOP=1 "$@"; }}
+[ $# = 4 ] || {{ echo 'an empty argument was lost on the way' >&2; exit 1; }}
 (
 export PGOPTIONS='{_SUPERUSERS} -c search_path=pg_catalog,public'
 undo=$(admin -v replace="$1" -v extensions="$2" -v roles="$3" -v parameters="$4" <<'END'

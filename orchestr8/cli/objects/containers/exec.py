@@ -12,6 +12,7 @@ import socket
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Any
+from urllib.parse import urlencode
 
 import click
 
@@ -73,7 +74,7 @@ def exec_path(
 ) -> str:
     """Return the path of an exec request with its command and options."""
     query = {"container": container, "stdin": with_stdin, "stdout": True, "stderr": not tty, "tty": tty}
-    return with_query(path, query) + "".join(f"&{with_query('', {'command': word})[1:]}" for word in command)
+    return with_query(path, query) + "".join(f"&{urlencode({'command': word})}" for word in command)
 
 
 def attach_terminal(channels: Channels, with_stdin: bool, tty: bool) -> int:
