@@ -75,6 +75,7 @@ class PostgresTranslator(Translator):
         self._roles: dict[str, None] = {}
         self._parameters: dict[str, None] = {}
         self._forced: set[tuple[str, str]] = set()  # tables whose row security also applies to their owner
+        self._has_roles = False
         self._is_cleaning = True  # before the first object, where pg_dump --clean drops all of them
 
     def script_arguments(self) -> list[str]:
@@ -101,6 +102,8 @@ class PostgresTranslator(Translator):
                     line = lexer.line
                 else:
                     self._discard_rows(statement)
+        if self._is_cleaning and self._has_roles:
+            raise BadRequest("it has only roles, which are not imported: use the dump with the schema and the data")
         yield from newlines(lexer.line - line)
         for text in self._final_statements():
             yield from as_constant(text)
@@ -162,9 +165,10 @@ class PostgresTranslator(Translator):
             case ["alter", "database", *_] | ["alter", "role" | "user", _, "in" | "set", *_]:
                 self._read_setting(statement, tokens, words)
             case ["create", "role" | "user", name, *_] if name != "mapping":
+                self._has_roles = True
                 self._warn("left out the source's roles and their passwords: {}", name)
             case ["alter" | "drop", "role" | "user", name, *_] if name != "mapping":
-                pass
+                self._has_roles = True
             case ["create", "database", name, *_]:
                 options = {
                     words[at - 1]: self._lexer.value(statement, tokens[at + 1]) for at in indexes_of(words[:-1], "=")
@@ -339,7 +343,11 @@ class PostgresTranslator(Translator):
             elif role not in ("public", "app", "current_user", "current_role", "session_user"):
                 if _ROLE_TO_PREPARE.fullmatch(role) and not role.startswith(("pg_", "orchestr8")):
                     self._roles[role] = None
-                self._warn("kept the row security policies of these roles, which have no login or privileges: {}", role)
+                self._warn(
+                    "kept the row security policies of these roles, which have no login or privileges. For `set role`, "
+                    "run `grant ROLE to app` in the admin shell, and grant the role what it needs: {}",
+                    role,
+                )
                 if table in self._forced:
                     self._warn(
                         "app may see other rows than the source's user, because these tables force row security and "

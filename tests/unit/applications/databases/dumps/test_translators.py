@@ -188,3 +188,16 @@ def test_memory_does_not_grow_with_the_dump() -> None:
             assert tracemalloc.get_traced_memory()[1] < 2_000_000
         finally:
             tracemalloc.stop()
+
+
+def test_a_dump_with_only_roles_cannot_empty_the_database() -> None:
+    roles = "SET client_encoding = 'UTF8'; CREATE ROLE anon; ALTER ROLE anon WITH NOLOGIN;"
+    with pytest.raises(BadRequest, match="only roles"):
+        _statements(roles)
+    assert _statements(f"{roles} CREATE TABLE t ();")[-1].strip() == "CREATE TABLE t ()"
+
+
+def test_a_table_without_a_schema_leaves_the_search_path_alone() -> None:
+    translator = _postgres([b"create table extra (i int);"])
+    deque(translator.translate(), maxlen=0)
+    assert translator.warnings() == []
