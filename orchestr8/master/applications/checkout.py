@@ -30,6 +30,8 @@ from orchestr8.applications.objects import Document
 from orchestr8.applications.procfile_options import ProcfileOptions, procfile_options
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, ServiceBuild
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest
+from orchestr8.applications.starter.public_variables import public_arguments, public_prefixes
+from orchestr8.applications.starter.stored_variables import StoredVariables
 from orchestr8.errors import Unavailable
 from orchestr8.master.applications.build import reuse_image
 from orchestr8.master.applications.holds import choose_commit
@@ -109,12 +111,23 @@ async def _fetch_and_upload(session: ReleaseSession, checkout: GitCheckout) -> R
                 if packed.procfile:
                     session.procfile = _read_procfile(session, packed.procfile)
                     request = session.procfile.add_to(request)
+                build = await _with_public_variables(session, build, packed.dockerfile)
                 built = await _prepare_build(session, directory, build, packed)
                 architecture = packed.details.architecture
                 app = replace(request.application, image=built.image, architecture=architecture, is_image_loaded=True)
                 return replace(request, application=app, details=built.details, build=built.pending)
         project = await _prepare_project(session, replace(checkout, commit=commit), directory, secrets)
         return replace(request, project=project)
+
+
+async def _with_public_variables(session: ReleaseSession, build: CommitBuild, dockerfile: str) -> CommitBuild:
+    if not (prefixes := public_prefixes(dockerfile)):
+        return build
+    stored = StoredVariables(session.request.application, await session.find("Deployment", session.name), prefixes)
+    variables = stored.values({each: await session.find("Secret", each) for each in stored.secrets})
+    arguments, warnings = public_arguments(dockerfile, variables, build.options.args or {})
+    session.warn(*warnings)
+    return replace(build, options=replace(build.options, args=arguments))
 
 
 def _read_procfile(session: ReleaseSession, text: str) -> ProcfileOptions:
