@@ -240,6 +240,17 @@ def lose_everything(fleet: Fleet) -> None:
     _allow_loss_since_backups(saved)
 
 
+def move_to_other_namespaces(fleet: Fleet) -> None:
+    """export.md: no acknowledged write is lost. This must be the last step, because branches are no longer followed."""
+    for each in fleet.applications:
+        each.run(f"export app/{each.name} export-{each.name}/ --stop")
+        each.run(f"delete app {each.name} --yes")
+        each.namespace = f"client-{each.name}"
+        each.run(f"import export-{each.name}/")
+        each.trust_its_ca()
+        fleet.shell(f"rm -r export-{each.name}")
+
+
 def _list_volumes(fleet: Fleet) -> list[dict]:
     return json.loads(fleet.shell("orchestr8 volume list -A -o json", quiet=True))["volumes"]
 
@@ -332,4 +343,5 @@ STEPS: list[tuple[Step, bool]] = [
     (survive_an_intruder, False),
     (release_changes, False),
     (search_for_secrets, False),
+    (move_to_other_namespaces, False),
 ]
