@@ -33,7 +33,7 @@ from tests.tools.starter.images import CERTIFICATES, PODMAN, RUN_OPTIONS, STATE,
 _REGISTRIES = ("registry.npmjs.org", "registry.yarnpkg.com", "deb.debian.org", "pypi.org", "files.pythonhosted.org")
 _CACHES = ("/root/.npm", "/root/.cache", "/root/.yarn", "/usr/local/share/.cache")
 _DOWNLOAD = re.compile(r"RUN .*\b(?:install|ci|sync)\b")
-_OFFLINE = ("unshare", "--net")
+_OFFLINE = ("unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")  # a build may request its own pages
 _ORIGIN = "http://127.0.0.2"  # a server that listens only on localhost refuses this address
 _BUILD_SECONDS = 3000
 _START_SECONDS = 300
