@@ -361,10 +361,10 @@ async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime, t
     if timeout is not None:
         raise timeout
     if code != 0:
-        raise ProbeFailed(shorten_output(output.decode(errors="replace")) or f"command exited with code {code}")
+        raise ProbeFailed(_shorten_output(output.decode(errors="replace")) or f"command exited with code {code}")
 
 
-def shorten_output(text: str) -> str:
+def _shorten_output(text: str) -> str:
     """A stack trace has its cause in the first or the last line, and would be cut off before that one."""
     lines = text.strip().splitlines()
     return f"{lines[0]} ... {lines[-1]}" if len(lines) > _OUTPUT_LINES_MAX else text.strip()
@@ -376,7 +376,8 @@ async def _read_output(session: ExecSession, output: bytearray, timeout_seconds:
     while True:
         with trio.move_on_after(left_seconds) as scope:
             while (chunk := await session.receive()) is not None:
-                output += chunk[1][: OUTPUT_BYTES_MAX - len(output)]
+                output += chunk[1]
+                del output[OUTPUT_BYTES_MAX // 2 : -OUTPUT_BYTES_MAX // 2]
             return None
         error = _timeout_error(timeout_seconds, scope.deadline)
         left_seconds = timeout_seconds - await session.running_seconds()

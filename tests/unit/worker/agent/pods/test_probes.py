@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -18,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from trio.testing import MockClock
 
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.pods.pod import Container, ContainerPort, Pod, PodStatus, Probe
+from orchestr8.api.pods.pod import Container, ContainerPort, ExecAction, Pod, PodStatus, Probe
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.files import HostFiles
@@ -33,8 +34,8 @@ from orchestr8.worker.agent.pods.probes import (
     ProbeTotals,
     count_result,
     port_number,
+    run_handler,
     run_probes,
-    shorten_output,
 )
 from tests.support.agent.world import container
 
@@ -275,6 +276,20 @@ async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path, monkeypatc
         probes.follow({}, PodStatus(), nursery)
 
 
-def test_a_stack_trace_keeps_its_first_and_last_line():
-    assert shorten_output("Traceback:\n" + "  File x\n" * 9 + "OSError: refused\n") == "Traceback: ... OSError: refused"
-    assert shorten_output("no database\ntry later\n") == "no database\ntry later"
+@pytest.mark.parametrize(
+    ("lines", "message"),
+    [
+        (["Traceback:", *["  File x"] * 500, "OSError: refused"], "Traceback: ... OSError: refused"),
+        (["no database", "try later"], "no database\ntry later"),
+    ],
+)
+async def test_a_long_output_keeps_its_first_and_last_line(lines, message):
+    @asynccontextmanager
+    async def run(*_):
+        chunks = [*((2, f"{each}\n".encode()) for each in lines), None]
+        yield Mock(receive=AsyncMock(side_effect=chunks), exit_code=AsyncMock(return_value=1))
+
+    probe, unused = Probe(exec=ExecAction(command=("check",))), dict.fromkeys(("ip", "host", "lookup"))
+    with pytest.raises(ProbeFailed) as caught:
+        await run_handler(probe, Pod(), Container(name="a"), "id", runtime=Mock(exec=run), **unused)
+    assert caught.value.message == message
