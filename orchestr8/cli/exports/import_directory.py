@@ -133,6 +133,7 @@ class _Import:
         if self._options.host and not any(map(ingress_hosts, self._of_kind(self._objects, "Ingress"))):
             raise Failure("the exported application has no host name to replace", "omit --host", 2)
         self._check_conflicts()
+        self._check_selectors()
         self._check_no_writers()
         self._check_host_access()
         self._check_references()
@@ -202,6 +203,13 @@ class _Import:
             hint += ". To continue an earlier import, use the same export, --name and --host"
         message = f"namespace {self._cluster.namespace} already has {names}, and an import overwrites nothing"
         raise Failure(message, hint, CONFLICT)
+
+    def _check_selectors(self) -> None:
+        """Otherwise requests, or commands such as `exec`, would reach the other application's pods."""
+        others = [each for each in self._live.values() if not self._is_imported(each)]
+        if shared := renaming.find_shared_pods(self._new, others):
+            message = f"{shared[0]} would select the pods of {shared[1]}, so nothing was changed"
+            raise Failure(message, "choose another namespace with -n", CONFLICT)
 
     def _check_no_writers(self) -> None:
         """After an interrupted import, a user may have deployed an application that writes to its claims."""

@@ -39,6 +39,7 @@ _COMPOSE_PREFIX, _NETWORK_PREFIX = "compose.orchestr8.io/", "network.compose.orc
 _LABEL_FIELDS = ("labels", "matchLabels", "selector")
 # What follows a project's name in the names of its sites and of its digest key.
 _PROJECT_SUFFIX = re.compile(r"(-[a-z0-9-]+)?-ingress(-tls(-\d+)?)?|-inputs-digest-key")
+_SELECTING_KINDS = ("DaemonSet", "Deployment", "Service", "StatefulSet")
 _ANNOTATED_SECRETS = ("auth-secret", "auth-tls-secret")
 
 
@@ -122,6 +123,19 @@ def rename_objects(documents: Sequence[Document], plan: Renaming, new_password: 
     return objects
 
 
+def find_shared_pods(some: Sequence[Document], others: Sequence[Document]) -> tuple[Ref, Ref] | None:
+    """Return an object of either group that selects the pods of a workload of the other, and that workload."""
+    for selecting, selected in ((some, others), (others, some)):
+        pods = [(each, pod_template(each) or {}) for each in selected]
+        for each in (each for each in selecting if each["kind"] in _SELECTING_KINDS):
+            selector = each["spec"].get("selector") or {}
+            wanted = (selector if each["kind"] == "Service" else selector.get("matchLabels", {})).items()
+            for workload, template in pods if wanted else ():
+                if wanted <= template.get("metadata", {}).get("labels", {}).items():
+                    return ref_of(each), ref_of(workload)
+    return None
+
+
 def _is_follower(document: Document) -> bool:
     return FOLLOWS in document["metadata"].get("labels", {})
 
@@ -172,7 +186,7 @@ def _rename_labels(value: Any, field: str, plan: Renaming) -> None:
 
 def _rename_label(key: str, text: str, plan: Renaming) -> tuple[str, str]:
     old, new = plan.old, plan.new
-    if key in (DATABASE_LABEL, FOLLOWS):
+    if key in (DATABASE_LABEL, FOLLOWS) or "/" not in key:  # such as a worker's `app`
         return key, plan.name_of("Deployment", text)
     if (key, text) in ((APPLICATION_LABEL, old.name), (f"{_COMPOSE_PREFIX}routes-of", object_name(old.name))):
         return key, new.name

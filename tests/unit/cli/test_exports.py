@@ -33,7 +33,9 @@ def _shop():
     main = next(each for each in objects if each["kind"] == "Deployment")
     metadata = {"name": "worker", "labels": {FOLLOWS: "shop"}}
     worker = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata}
-    worker["spec"] = {"template": derived_template(main, "worker")}
+    template = derived_template(main, "worker")
+    template["metadata"]["labels"] = {"app": "worker"}
+    worker["spec"] = {"selector": {"matchLabels": {"app": "worker"}}, "template": template}
     return [*objects, worker, *database_objects(DatabaseRequest(engine="postgres", name="db"), {}, "secret")]
 
 
@@ -58,6 +60,14 @@ def test_application_next_to_its_original_shares_nothing_with_it():
     url = base64.b64decode(objects["secret/trial-db"]["data"]["DATABASE_URL"]).decode()
     assert url == "postgresql://app:fresh@trial-db:5432/app"
     assert "pvc/trial-db-postgres18" in objects
+
+
+def test_no_selector_matches_the_pods_of_the_original():
+    objects = _renamed(ImportPlace("old", "trial"), set(map(ref_of, _shop())), "trial.test")
+    assert renaming.find_shared_pods([*objects.values()], _shop()) is None
+    objects["deployment/trial-worker"]["spec"]["template"]["metadata"]["labels"]["app"] = "worker"
+    shared = renaming.find_shared_pods([*objects.values()], _shop())
+    assert shared == (Ref("Deployment", "worker"), Ref("Deployment", "trial-worker"))
 
 
 def test_database_keeps_its_name_and_password_in_another_namespace():
