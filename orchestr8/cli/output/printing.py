@@ -225,7 +225,7 @@ class ProgressLine:
                 text = f"{truncate(text, max(room // 3, room - visible_length(reason) - 4))}; {reason}"
             click.echo(f"{WIPED_LINE}{truncate(f'  {text}', room)}{clock}", err=True, nl=False)
             self._shown = text
-        elif (line := f"{text}; {reason}" if reason else text) != self._shown:
+        elif (line := " ".join((f"{text}; {reason}" if reason else text).split())) != self._shown:
             click.echo(f"  {line}", err=True)
             self._shown = line
 

@@ -6,6 +6,7 @@ import base64
 import gzip
 import os
 import select
+import signal
 import subprocess
 from pathlib import Path
 
@@ -81,6 +82,30 @@ def test_mariadb_dumps_round_trip(cluster: Cluster, space: Space, tmp_path: Path
     here.shell("-e", "drop table t")
     here.run("database", "import", "db", file)
     assert here.shell("-Ne", "select a from t") == "2026-07-01 14:00:00"
+
+
+@pytest.mark.parametrize(
+    ("image", "option", "sleep", "sleepers"),
+    [
+        (_POSTGRES, "-Atc", "select pg_sleep(15)", "pg_stat_activity where wait_event = 'PgSleep'"),
+        ("mariadb:1", "-Ne", "select sleep(15)", "information_schema.processlist where state = 'User sleep'"),
+    ],
+)
+def test_an_interrupted_import_changes_nothing(
+    cluster: Cluster, space: Space, tmp_path: Path, image: str, option: str, sleep: str, sleepers: str
+) -> None:
+    here = create(cluster, space, image)
+    here.shell(option, "create table old as select 1 as a")
+    (dump := tmp_path / "slow.sql").write_text(f"{sleep}; create table new (a int);")
+    command = ["env", "--default-signal=INT", *here.command("database", "import", "db", str(dump), "--replace", "-y")]
+    with cluster.inside(lambda: subprocess.Popen(command, stderr=subprocess.PIPE, text=True)) as client:
+        count = f"select count(*) from {sleepers}"
+        until("the server runs the dump", lambda: here.shell(option, count, admin=True) == "1", holds=bool)
+        client.send_signal(signal.SIGINT)
+        assert "The import is cancelled" in client.communicate()[1]
+    scripts = "grep -l 'orchestr8impor[t]\\|IMPORT_SCRIP[T]' /proc/[0-9]*/cmdline | wc -l"
+    until("the script has ended", lambda: here.run("exec", "deploy/db", "--", "sh", "-c", scripts), holds="0\n".__eq__)
+    assert here.shell(option, "select a from old") == "1"
 
 
 def test_valkey_shell_fails_with_a_redirected_command(cluster: Cluster, space: Space) -> None:

@@ -9,9 +9,9 @@ from contextlib import suppress
 from orchestr8 import limits
 from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
-from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase as Database
+from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase
 from orchestr8.errors import BadRequest
-from tests.fuzz.target import TargetDatabase
+from tests.fuzz.target import Target
 
 _STATEMENT = re.compile(rb"select [\w.(]+'([0-9a-f]+)', 'hex'\), [\w.()]+ \\gexec \\\\ ")
 _SEEDS = (
@@ -31,9 +31,9 @@ def run(data: bytes) -> None:
     with suppress(BadRequest):
         assert b"".join(MariadbTranslator(lines).translate()).count(b"\n") == len(lines) + 2
     with suppress(BadRequest):
-        output = b"".join(PostgresTranslator(lines, Database(), replace=True).translate())
-        *translated, commit, _ = io.BytesIO(output).readlines()
-        assert len(translated) == len(lines) and _STATEMENT.sub(b"", commit) == b"commit;\n"
+        output = b"".join(PostgresTranslator(lines, TargetDatabase(), replace=True).translate())
+        *translated, last, _, commit, _ = io.BytesIO(output).readlines()
+        assert len(translated) == len(lines) and _STATEMENT.sub(b"", last) == b"\n" and commit.endswith(b"commit;\n")
         is_copying = False
         for line in translated:
             if is_copying:
@@ -44,7 +44,7 @@ def run(data: bytes) -> None:
                 is_copying = any(re.match(rb"(?is)COPY\s.*FROM\s+stdin\b", each) for each in texts[-1:])
 
 
-TARGET = TargetDatabase(
+TARGET = Target(
     run,
     seeds=lambda: _SEEDS,
     max_bytes=64 * limits.KIB,

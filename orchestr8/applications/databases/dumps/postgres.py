@@ -53,6 +53,8 @@ _COPY = re.compile(
 _QUALIFIER = re.compile(rb"\b(\w++)\"?\.")
 _SCHEMA_TO_PREPARE, _ROLE_TO_PREPARE = re.compile(r"[\w-]{1,63}", re.ASCII), re.compile(r"[\w@. -]{1,63}", re.ASCII)
 _MISSING = "undefined_table or undefined_object or undefined_function or undefined_column or invalid_schema_name"
+# The whole dump may be buffered when the client leaves. The node then kills the script, and this fails the transaction.
+_UNLESS_INTERRUPTED = "\\set is_wanted `kill -0 $IMPORT_SCRIPT && echo 1 || echo 0`\nselect 1 / :is_wanted; "
 _LEFT_OUT = "left out what belongs to the hosting provider or needs a superuser: {}"
 
 
@@ -107,7 +109,7 @@ class PostgresTranslator(Translator):
         yield from newlines(lexer.line - line)
         for text in self._final_statements():
             yield from as_constant(text)
-        yield f"commit;\n\\echo {END_OF_INPUT}\n".encode()
+        yield f"\n{_UNLESS_INTERRUPTED}commit;\n\\echo {END_OF_INPUT}\n".encode()
 
     def _tokenize(self, statement: Statement) -> Iterator[SqlToken]:
         return self._lexer.tokenize(statement)

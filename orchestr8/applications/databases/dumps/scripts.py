@@ -1,7 +1,7 @@
 """The scripts of `database import` and `export`, which run in the server's container.
 
 An import's first argument is "replace" or empty. It runs in a subshell, which still cleans up after the client has left
-and the node has killed the script.
+and the node has killed the script. It then changes nothing, unless MariaDB has begun its second pass.
 """
 
 from orchestr8.applications.databases.dumps.translation import END_OF_INPUT
@@ -9,6 +9,7 @@ from orchestr8.applications.databases.postgres_scripts import SUPERUSER_OPTIONS
 from orchestr8.applications.databases.scripts import read_script
 
 MAY_HAVE_IMPORTED = 9  # an exit code
+IRREVERSIBLE = "loading the dump"  # logged when an interruption no longer cancels the import
 _NO_LIMITS = "-c statement_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off"
 _SUPERUSERS = f"{SUPERUSER_OPTIONS} {_NO_LIMITS}"
 _AS_APP = f"PGCLIENTENCODING=UTF8 PGOPTIONS='{_NO_LIMITS} -c standard_conforming_strings=on' psql -Xq -U app"
@@ -51,7 +52,7 @@ end \$\$"""
 IMPORT_POSTGRES = rf"""admin() {{ PGUSER=postgres PGDATABASE=app psql -XqAt -v ON_ERROR_STOP=1 "$@"; }}
 [ $# = 4 ] || {{ echo 'an empty argument was lost on the way' >&2; exit 1; }}
 (
-export PGOPTIONS='{_SUPERUSERS} -c search_path=pg_catalog,public'
+export IMPORT_SCRIPT=$$ PGOPTIONS='{_SUPERUSERS} -c search_path=pg_catalog,public'
 undo=$(admin -v replace="$1" -v extensions="$2" -v roles="$3" -v parameters="$4" <<'END'
 {read_script("prepare_import.sql")}END
 )
@@ -90,6 +91,7 @@ cat >/data/import.sql
 admin "$discard; create database orchestr8import character set utf8mb4; set global max_allowed_packet = 1 << 30;
   grant all on orchestr8import.* to orchestr8import@localhost identified by '$DATABASE_PASSWORD'"
 load orchestr8import
+kill -0 $$ && echo '{IRREVERSIBLE}' >&2 || exit 1
 admin "$discard; ${{1:+create or replace database app character set utf8mb4}}" && load app &&
   {{ [ -z "$(admin "$events")" ] || admin 'set global event_scheduler = on'; }} || exit {MAY_HAVE_IMPORTED}
 )

@@ -16,6 +16,8 @@ from itertools import chain
 from pathlib import Path
 from shlex import quote
 
+import click
+
 from orchestr8.applications.databases.dumps import scripts
 from orchestr8.applications.databases.dumps.mariadb import MariadbTranslator
 from orchestr8.applications.databases.dumps.postgres import REFUSED_SETTING, PostgresTranslator
@@ -70,7 +72,7 @@ class DumpTransfer:
     def import_dump(self, path: Path, *, replace: bool, yes: bool, skipped: Sequence[str] = ()) -> None:
         """``skipped`` has the first words of statements to leave out."""
         script = scripts.IMPORT_POSTGRES if self._is_postgres else scripts.IMPORT_MARIADB
-        undo = ""
+        undo, log = "", bytearray()
         translator: Translator | None = None
         try:
             target = TargetDatabase.parse(self._output(scripts.DESCRIBE_POSTGRES, ())) if self._is_postgres else None
@@ -81,8 +83,16 @@ class DumpTransfer:
                 confirm(f"Replace everything in database {self._name} with {path}?")
             undo = self._take_restore_point(must_ask=replace and not yes)
             echo(f"Importing {path}...", err=True)
-            translator, log = _translator(self._read(path, has_data=True), target, replace, skipped), bytearray()
+            translator = _translator(self._read(path, has_data=True), target, replace, skipped)
             deque(self._run(script, arguments, translator.translate(), log), maxlen=0)
+        except KeyboardInterrupt:
+            if scripts.IRREVERSIBLE.encode() in log:
+                echo("\nThe import can no longer be cancelled, and finishes in the database.", err=True)
+            else:
+                echo("\nThe import is cancelled, and changes nothing, unless it was just finishing.", err=True)
+            if undo:
+                click.echo(f"To return to the data from before it: {undo}", err=True)
+            raise
         except (BadRequest, EOFError, OSError, lzma.LZMAError, zlib.error) as error:
             if isinstance(error, _ScriptFailed) and error.status >= scripts.MAY_HAVE_IMPORTED:  # or killed
                 raise Failure(f"the import was interrupted, and may have changed data: {error}", undo) from error
