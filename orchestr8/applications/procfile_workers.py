@@ -1,4 +1,4 @@
-"""Tell a Procfile's workers from its one-off commands. Pure.
+"""Distinguish a Procfile's workers from its one-off commands. Pure.
 
 Heroku and Dokku start only `web` until another process is scaled, so Procfiles also hold commands such as `seed`.
 Running a command to see whether it ends could destroy data. A process is therefore a worker only if its name or its
