@@ -52,13 +52,17 @@ class ImportPlace(NamedTuple):
 
 
 class Renaming(NamedTuple):
-    """``names`` has the objects that get another name, ``hosts`` the host names, and ``images`` the images."""
+    """``names`` has the objects that get another name, ``hosts`` the host names, and ``images`` the images.
+
+    ``pod_labels`` are those that carry the name of their own Deployment, such as a worker's `app`.
+    """
 
     old: ImportPlace
     new: ImportPlace
     names: Mapping[Ref, str]
     hosts: Mapping[str, str]
     images: Mapping[str, str]
+    pod_labels: Collection[tuple[str, str]] = ()
 
     def name_of(self, kind: str, name: str) -> str:
         return self.names.get(Ref(kind, name), name)
@@ -110,6 +114,7 @@ def rename_objects(documents: Sequence[Document], plan: Renaming, new_password: 
     """Return the renamed objects. Certificates for replaced host names are left out."""
     outdated = {Ref("Secret", each.get("secretName", "")) for each in _tls_entries(documents) if plan.hosts}
     objects = [copy.deepcopy(each) for each in documents if ref_of(each) not in outdated]
+    plan = plan._replace(pod_labels={label for each in objects for label in _own_name_labels(each)})
     addresses = {**plan.hosts, **_service_addresses(objects, plan)}
     for each in objects:
         _rename_identity(each, plan, new_password)
@@ -134,6 +139,11 @@ def find_shared_pods(some: Sequence[Document], others: Sequence[Document]) -> tu
                 if wanted <= template.get("metadata", {}).get("labels", {}).items():
                     return ref_of(each), ref_of(workload)
     return None
+
+
+def _own_name_labels(document: Document) -> list[tuple[str, str]]:
+    selector = document["spec"].get("selector", {}).get("matchLabels", {}) if document["kind"] == "Deployment" else {}
+    return [(key, text) for key, text in selector.items() if "/" not in key and text == document["metadata"]["name"]]
 
 
 def _is_follower(document: Document) -> bool:
@@ -186,7 +196,7 @@ def _rename_labels(value: Any, field: str, plan: Renaming) -> None:
 
 def _rename_label(key: str, text: str, plan: Renaming) -> tuple[str, str]:
     old, new = plan.old, plan.new
-    if key in (DATABASE_LABEL, FOLLOWS) or "/" not in key:  # such as a worker's `app`
+    if key in (DATABASE_LABEL, FOLLOWS) or (key, text) in plan.pod_labels:
         return key, plan.name_of("Deployment", text)
     if (key, text) in ((APPLICATION_LABEL, old.name), (f"{_COMPOSE_PREFIX}routes-of", object_name(old.name))):
         return key, new.name

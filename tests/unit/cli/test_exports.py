@@ -70,6 +70,18 @@ def test_no_selector_matches_the_pods_of_the_original():
     assert shared == (Ref("Deployment", "worker"), Ref("Deployment", "trial-worker"))
 
 
+def test_a_selector_for_a_neighbour_keeps_its_value():
+    peers = [{"podSelector": {"matchLabels": each}} for each in ({"role": "worker"}, {"app": "worker"})]
+    policy = {"kind": "NetworkPolicy", "metadata": {"name": "shop"}, "spec": {"ingress": [{"from": peers}]}}
+    plan = Renaming(_OLD, ImportPlace("old", "trial"), {Ref("Deployment", "worker"): "trial-worker"}, {}, {})
+    objects = renaming.rename_objects([*_shop(), policy], plan, str)
+    (rule,) = objects[-1]["spec"]["ingress"]
+    assert [each["podSelector"]["matchLabels"] for each in rule["from"]] == [
+        {"role": "worker"},
+        {"app": "trial-worker"},
+    ]
+
+
 def test_database_keeps_its_name_and_password_in_another_namespace():
     objects = _renamed(ImportPlace("new", "trial"))
     assert base64.b64decode(objects["secret/db"]["data"]["DATABASE_PASSWORD"]) == b"secret"
