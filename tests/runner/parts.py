@@ -125,8 +125,7 @@ SIMULATIONS = (
 )
 # The longest parts come first, so that all end at about the same time. The parts that are bound by the CPU have a
 # lower priority. Only the simulations have no deadlines in real time, so only they can have the lowest. The fault
-# tests have the highest, because they count elections, and a master that waits a second for the CPU causes one. The
-# fleet comes next: it builds and runs real applications, which miss a release's deadlines on a tenth of a core.
+# tests have the highest, because they count elections, and a master that waits a second for the CPU causes one.
 SYSTEM = (
     *SIMULATIONS,
     Part("integration", 30, tests=("tests/integration",), slow_setup=("dump-servers",), niceness=5),
@@ -151,8 +150,7 @@ SYSTEM = (
         tests=("tests/fleet",),
         setup=(*_PROGRAMS, "fleet-packages"),
         slow_setup=("whole-fleet-packages",),
-        load=4,
-        niceness=-4,
+        load=4,  # it builds real projects
     ),
     Part("masters", 20, tests=("tests/cluster",), ignored=_OWN_CLUSTERS, marker="three_masters"),
     Part("data", 30, tests=_cluster("data"), slow_setup=(".tmp/django", "starter-projects")),
