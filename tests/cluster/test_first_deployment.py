@@ -148,8 +148,9 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     fresh.cli("set", "image", "deploy/web", f"web={REGISTRY}/web:theirs")
     until(  # the plan includes the revision, so a preview before that would be outdated again
         "the new revision is numbered",
-        lambda: default.get("Deployment", "web"),
-        holds=lambda found: found["status"]["observedGeneration"] == found["metadata"]["generation"],
+        lambda: default.get("Deployment", "web")["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
+        holds=lambda revision: revision == "2",  # only after the old pod has stopped
+        seconds=ROLLOUT_MS / 1000,
     )
     button(panel, "Update").click()
     expect(panel).to_contain_text("changed since the preview")
