@@ -32,7 +32,7 @@ REDRAW_WHEN_PRESSED = """async () => {
   const onpointerdown = async () => {
     // This response arrives before the button is released, however slow the master is.
     const { fetch } = window;
-    window.fetch = async () => ({ ok: true, text: async () => "" });
+    window.fetch = async () => ({ ok: true, headers: new Headers(), text: async () => "" });
     const response = api.get("/version");
     window.fetch = fetch;
     await response;
