@@ -223,7 +223,8 @@ def _check_other_cluster(cluster, export, page, tmp_path):
         assert not [each for each in there.space.objects("Deployment") if each["metadata"]["name"] == "shop"]
     there.run("import", str(export))
     assert _page(cluster, "shop.lab") == page
-    until("it is healthy", lambda: there.run("get", "app", "shop"), holds=lambda text: "Healthy" in text)
+    # The first check of a site is spread over a minute.
+    until("it is healthy", lambda: there.run("get", "app", "shop"), holds=lambda text: "Healthy" in text, seconds=90)
 
 
 def test_image_deploy_moves_with_every_engine(cluster, other_cluster, here, tmp_path):
