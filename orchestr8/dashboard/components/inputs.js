@@ -1,4 +1,4 @@
-// Form controls, and the display of validation errors beside them.
+// Form controls.
 
 import { h } from "../lib/ui.js";
 import { newId } from "../lib/widgets.js";
@@ -37,24 +37,4 @@ export function suggestions(input, values) {
   );
   input.setAttribute("list", list.id);
   return list;
-}
-
-export function clearFieldErrors(form) {
-  for (const message of form.querySelectorAll(".field-error")) message.remove();
-  for (const input of form.querySelectorAll("[aria-invalid]")) input.ariaInvalid = null;
-}
-
-/** Shows each cause of an API error below the input of that name. Returns false if one of them has no input. */
-export function showFieldErrors(form, error) {
-  const causes = error.body?.details?.causes ?? [];
-  const inputs = causes.map(({ field = "" }) =>
-    form.elements.namedItem(field.replace(/^(application|project|database)\.|\[.*/gs, "")),
-  );
-  if (!inputs.length || inputs.includes(null)) return false;
-  for (const [index, input] of inputs.entries()) {
-    input.ariaInvalid = "true";
-    input.after(h("small", { class: "field-error", role: "alert" }, causes[index].message));
-  }
-  inputs[0].focus();
-  return true;
 }

@@ -1,7 +1,8 @@
 // Modal dialogs.
 
 import { fill, h } from "./dom.js";
-import { failure, newId } from "./widgets.js";
+import { clearFieldErrors, showFieldErrors } from "./field_errors.js";
+import { announce, failure, newId } from "./widgets.js";
 
 /** Shows `content` in a dialog over the page. Returns the element, which removes itself when closed. */
 export function modal(title, content, className = "") {
@@ -14,7 +15,8 @@ export function modal(title, content, className = "") {
 }
 
 /**
- * Shows a form and resolves to whether `run(form)` succeeded. If it throws, the dialog stays open with the error.
+ * Shows a form and resolves to whether `run(form)` succeeded. If it throws, the dialog stays open with the error,
+ * below the input that the error names. "Cancel" means that nothing happens, so it reads "Close" during `run`.
  * @param {object} options
  * @param {string} options.title
  * @param {unknown} options.body
@@ -33,12 +35,16 @@ export function dialog({ title, body, submit = "OK", danger, wide, run }) {
     if (!run || !accept || accept.ariaDisabled === "true") return;
     accept.ariaDisabled = "true";
     fill(errors);
+    fill(leave, "Close");
+    clearFieldErrors(form);
     try {
       await run(form);
       element.close("done");
     } catch (error) {
-      fill(errors, failure(error));
+      if (!element.open && error.name !== "AbortError") announce(`${title}: ${error.message}`, "bad");
+      else if (!showFieldErrors(form, error)) fill(errors, failure(error));
     }
+    fill(leave, "Cancel");
     accept.ariaDisabled = null;
   };
   const form = h("form", { class: "stack", onsubmit }, body, errors, h("div", { class: "row end" }, leave, accept));

@@ -6,6 +6,7 @@ export { ApiError, api } from "./api.js";
 export { isPaused } from "./connection.js";
 export { dialog } from "./dialog.js";
 export { clean, fill, h, svg } from "./dom.js";
+export { clearFieldErrors, fieldError, showFieldErrors } from "./field_errors.js";
 export { may, missingPermission } from "./permissions.js";
 export { table } from "./table.js";
 export { age, bytes, duration, now } from "./time.js";

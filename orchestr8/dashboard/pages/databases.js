@@ -2,7 +2,7 @@
 
 import { databaseList } from "../components/database_list.js";
 import { ApplicationChange } from "../components/deploy/change.js";
-import { clearFieldErrors, fieldRow, select, showFieldErrors, textInput } from "../components/inputs.js";
+import { fieldRow, select, textInput } from "../components/inputs.js";
 import { listOrReason } from "../components/object_parts.js";
 import { action, announce, dialog, field, h, path, quote } from "../lib/ui.js";
 
@@ -42,7 +42,7 @@ async function create(page, engines) {
     field("Keep the data on two nodes", replicated),
     change.element,
   ];
-  const run = async (form) => {
+  const run = async () => {
     const texts = Object.fromEntries(Object.entries(inputs).map(([key, each]) => [key, each.value.trim()]));
     const database = {
       ...texts,
@@ -50,12 +50,7 @@ async function create(page, engines) {
       engine: engine.value,
       storageClass: replicated.checked ? "replicated" : "",
     };
-    clearFieldErrors(form);
-    const { warnings } = await change
-      .run(namespace.value, { application: { name: texts.name, image: "" }, database })
-      .catch((error) => {
-        throw showFieldErrors(form, error) ? new Error("Correct the marked fields.") : error;
-      });
+    const { warnings } = await change.run(namespace.value, { application: { name: texts.name, image: "" }, database });
     announce([`Database ${texts.name} is ready.`, ...warnings].join("\n"), warnings.length ? "warn" : "ok");
   };
   await dialog({ title: "Create database", body, submit: "Create", run });

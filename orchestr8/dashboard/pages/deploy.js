@@ -4,12 +4,12 @@ import { branchForm } from "../components/deploy/branch.js";
 import { composeForm, gitForm, imageForm } from "../components/deploy/forms.js";
 import { createMissingNamespace, Release } from "../components/deploy/release.js";
 import { changesExisting, failureDetails, planView, siteView } from "../components/deploy/views.js";
-import { clearFieldErrors, showFieldErrors } from "../components/inputs.js";
 import { problemList } from "../components/problem_list.js";
 import { followProblems } from "../lib/live.js";
 import {
   action,
   announce,
+  clearFieldErrors,
   empty,
   failure,
   field,
@@ -18,6 +18,7 @@ import {
   missingPermission,
   notice,
   objectLink,
+  showFieldErrors,
   status,
   tabs,
 } from "../lib/ui.js";

@@ -1,6 +1,6 @@
 // The Settings page: shows and edits ClusterSettings. The fields and their help come from the API's schema.
 
-import { clearFieldErrors, select, showFieldErrors, textArea, textInput } from "../components/inputs.js";
+import { select, textArea, textInput } from "../components/inputs.js";
 import { editButton, muted } from "../components/object_parts.js";
 import { action, api, dialog, empty, facts, field, fill, h, missingPermission, notice, path } from "../lib/ui.js";
 
@@ -101,16 +101,13 @@ function editArea({ title, settings }, spec) {
       others.length > 0 && ` Use Edit YAML for: ${others.join(", ")}.`,
     ),
   ];
-  const run = (form) => {
-    clearFieldErrors(form);
+  const run = () => {
     const patch = {};
     for (const { keys, type, input } of controls.filter(({ input, initial }) => input.value !== initial)) {
       const parent = keys.slice(0, -1).reduce((object, key) => (object[key] ??= {}), patch);
       parent[keys.at(-1)] = parseValue(type, input.value.trim());
     }
-    return api.patch(path(SETTINGS.kind, "", SETTINGS.name), { spec: patch }).catch((error) => {
-      throw showFieldErrors(form, error) ? new Error("Nothing was saved. Correct the marked fields.") : error;
-    });
+    return api.patch(path(SETTINGS.kind, "", SETTINGS.name), { spec: patch });
   };
   return dialog({ title: `${title} settings`, body, submit: "Save", wide: controls.length > 4, run });
 }

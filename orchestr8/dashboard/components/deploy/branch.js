@@ -1,7 +1,18 @@
 // The form that makes an application follow a git branch (master/applications/following.py), and its releases.
 
-import { action, age, api, empty, failure, fill, h, notice, status } from "../../lib/ui.js";
-import { clearFieldErrors, showFieldErrors } from "../inputs.js";
+import {
+  action,
+  age,
+  api,
+  clearFieldErrors,
+  empty,
+  failure,
+  fill,
+  h,
+  notice,
+  showFieldErrors,
+  status,
+} from "../../lib/ui.js";
 import { logButton, phaseTone, readOperation } from "../operations.js";
 import { askAboutEarlierData } from "./earlier_data.js";
 import { createMissingNamespace, Release } from "./release.js";

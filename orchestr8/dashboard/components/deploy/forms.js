@@ -1,7 +1,7 @@
 // The forms of the Deploy page. Each has its `fields`, its `namespace` input, and `read()`, which returns the
 // ReleaseRequest (applications/release_request.py). An input is named like its field in that request.
 
-import { api, field, h, may, path } from "../../lib/ui.js";
+import { api, field, fieldError, h, may, path } from "../../lib/ui.js";
 import { fieldRow, select, suggestions, textArea, textInput } from "../inputs.js";
 import { yamlField } from "../yaml.js";
 
@@ -229,8 +229,4 @@ const numberedLines = (input) =>
     .map((line, index) => [index + 1, line.trim()])
     .filter(([, line]) => line && !line.startsWith("#"));
 
-/** Returns an error in the API's format, so that it is shown below the input. */
-function lineError(input, number, problem) {
-  const message = `Line ${number} ${problem}.`;
-  return Object.assign(new Error(message), { body: { details: { causes: [{ field: input.name, message }] } } });
-}
+const lineError = (input, number, problem) => fieldError(input.name, `Line ${number} ${problem}.`);
