@@ -1,6 +1,7 @@
 // The Sources page: lists git sources with their commit, last error and drift, and adds, syncs and removes them.
 
-import { previewList, releaseList, webhookView } from "../components/deploy/branch.js";
+import { previewList } from "../components/application/previews.js";
+import { releaseList, webhookView } from "../components/deploy/branch.js";
 import {
   action,
   age,

@@ -1,58 +1,21 @@
 // Shows one application: its workloads, releases, logs, variables, domains, databases and backups.
 
-import {
-  action,
-  api,
-  bytes,
-  command,
-  dialog,
-  empty,
-  facts,
-  field,
-  fill,
-  go,
-  h,
-  href,
-  notice,
-  objectLink,
-  path,
-  section,
-  status,
-  table,
-  tabs,
-} from "../../lib/ui.js";
+import { action, api, command, dialog, empty, facts, go, h, href, notice, path, section, tabs } from "../../lib/ui.js";
 import { databaseList } from "../database_list.js";
-import { diskBytes, diskUse, followVolumes } from "../disk_use.js";
-import { select } from "../inputs.js";
-import { logView } from "../log_view.js";
-import {
-  editButton,
-  imagesColumn,
-  lines,
-  nameColumns,
-  named,
-  problemsOf,
-  redrawPage,
-  stateColumn,
-  textColumn,
-} from "../object_parts.js";
+import { editButton, named, problemsOf, redrawPage } from "../object_parts.js";
 import { rollBackApplicationButton } from "../past/buttons.js";
 import { targetOf } from "../past/request.js";
 import { pastTimeline } from "../past/timeline.js";
-import { versionOf } from "../revision_list.js";
 import { editVariablesButton } from "../variable_editor.js";
-import { restartButton, scaleButton } from "../workload_actions.js";
-import { runCommandButton } from "../workload_command.js";
-import { ROLLING_KINDS, SCALABLE_KINDS, workloadState } from "../workload_state.js";
 import { variableList } from "../workload_variables.js";
 import { volumesView } from "../workload_volumes.js";
 import { deletedApplication } from "./deleted.js";
 import { domainsTab } from "./domains.js";
-import { LiveApplication, referenceOf } from "./live.js";
-import { readRevisions, releaseLine, releasesTab } from "./releases.js";
-import { APPLICATION, atRiskOf, healthOf, lastBackupOf, urlLink } from "./summary.js";
-
-const PROJECT = "compose.orchestr8.io/project";
+import { LiveApplication } from "./live.js";
+import { logsTab } from "./logs.js";
+import { overviewTab } from "./overview.js";
+import { releasesTab } from "./releases.js";
+import { APPLICATION, atRiskOf, lastBackupOf, notBackedUp } from "./summary.js";
 
 /** @param {Page} page */
 export default async function (page) {
@@ -121,89 +84,6 @@ function isPart({ metadata, status: { workloads = [], databases = [], claims = [
     persistentvolumeclaim: claims,
   };
   return [...workloads, ...(names[kind] ?? []).map((each) => `${kind}/${each}`)].includes(`${kind}/${name}`);
-}
-
-function overviewTab(app, page) {
-  const volumesOf = followVolumes(page, app.metadata.namespace, () => app.draw());
-  const buttons = (workload) =>
-    h(
-      "div",
-      { class: "row buttons" },
-      ROLLING_KINDS.includes(workload.kind) && [runCommandButton(workload), restartButton(workload)],
-      SCALABLE_KINDS.includes(workload.kind) && scaleButton(workload),
-    );
-  const list = table({
-    label: "Workloads",
-    filter: false,
-    empty: "There are no workloads that you can see.",
-    columns: [
-      ...nameColumns(app.metadata.namespace),
-      textColumn("Kind", ({ kind }) => kind),
-      stateColumn(workloadState),
-      textColumn("Pods", (workload) => workloadState(workload).count),
-      imagesColumn,
-      { title: "", cell: buttons },
-    ],
-  });
-  app.watch(() => list.show(app.workloads));
-  const summary = app.view(
-    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf), volumesOf(app)?.map(diskUseKey)],
-    async () => summaryOf(app, await readRevisions(app), volumesOf(app)),
-  );
-  return [section("Status", summary), section("Workloads", list)];
-}
-
-const diskUseKey = (volume) => bytes(diskBytes([volume]));
-
-function summaryOf(app, revisions, volumes) {
-  const { message, remedy, urls = [], version, currentRelease, lastGoodRelease } = app.status;
-  const { tone, word } = healthOf(app);
-  const isGood = currentRelease?.operation === lastGoodRelease?.operation;
-  return facts([
-    ["Health", h("div", { class: "row" }, status(tone, word), message)],
-    ["Next", remedy && h("code", remedy)],
-    ["URL", lines(urls.map(urlLink))],
-    ["Version", version && h("span", { class: "mono" }, version)],
-    ["Source", sourceOf(app)],
-    ["Release command", app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
-    ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
-    ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
-    ["Disk", volumes?.length > 0 && diskUse(volumes)],
-    ["Last backup", lastBackupOf(app)],
-    ["At risk", atRiskOf(app)],
-    notBackedUp(app),
-  ]);
-}
-
-const notBackedUp = ({ status: { unprotected } }) => ["Not backed up", unprotected && lines(unprotected)];
-
-function sourceOf({ metadata: { namespace, name }, spec }) {
-  const { image, upload, git, compose } = spec.source ?? {};
-  const place = git
-    ? objectLink("Source", namespace, name, `${git.branch || "the default branch"} of ${git.url}`)
-    : upload?.repository || upload?.directory;
-  return image ? `Image ${image}` : [compose ? "Compose project" : "Dockerfile", place && [" in ", place]];
-}
-
-function logsTab(app, page) {
-  const references = () => [...new Set([...app.workloads, ...app.databases].map(referenceOf))];
-  let reading = new AbortController();
-  return app.view(references, () => {
-    if (!references().length) return empty("There are no workloads yet. For the log of a build, see Releases.");
-    const project = app.workloads[0]?.metadata.labels?.[PROJECT];
-    const options = references().map((each) => [each, each]);
-    const [choice, box] = [select(project ? [["", "All services"], ...options] : options), h("div")];
-    const show = () => {
-      reading.abort();
-      reading = new AbortController();
-      const signal = AbortSignal.any([page.signal, reading.signal]);
-      const pods = choice.value ? { workload: choice.value } : { selector: `${PROJECT}=${project}` };
-      fill(box, logView({ namespace: app.metadata.namespace, ...pods, signal }));
-    };
-    choice.onchange = show;
-    show();
-    return [choice.length > 1 && h("div", { class: "log-filters choice" }, field("Pods of", choice)), box];
-  });
 }
 
 function variablesTab(app) {

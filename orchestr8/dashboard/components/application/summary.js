@@ -1,7 +1,7 @@
 // Renders the status of an Application (api/application.py), for the list and for its page.
 
 import { age, h, status } from "../../lib/ui.js";
-import { muted } from "../object_parts.js";
+import { lines, muted } from "../object_parts.js";
 
 export const APPLICATION = {
   kind: "Application",
@@ -35,3 +35,5 @@ export function atRiskOf({ status: { atRisk = "" } = {} }) {
 
 export const urlLink = (url) =>
   /^https?:\/\//.test(url) ? h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url) : url;
+
+export const notBackedUp = ({ status: { unprotected } }) => ["Not backed up", unprotected && lines(unprotected)];
