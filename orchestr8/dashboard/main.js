@@ -1,9 +1,9 @@
 // Starts the dashboard: logs in, renders the frame around the pages, and keeps the header up to date.
 
 import { listenToKeys, openPalette, showKeys } from "./frame/keys.js";
-import { MORE, PAGES } from "./frame/pages.js";
+import { MORE, usablePages } from "./frame/pages.js";
 import { showPage } from "./frame/router.js";
-import { logOut, refresh, session, startSession, useLink } from "./frame/session.js";
+import { logOut, refresh, reportFailedLogin, session, startSession, useLink, userName } from "./frame/session.js";
 import { here, href, setQuery } from "./lib/addresses.js";
 import { connectionState, isPaused, setPaused, watchConnection } from "./lib/connection.js";
 import { byId, fill, h, svg } from "./lib/dom.js";
@@ -16,20 +16,22 @@ const NAMESPACE = "orchestr8.namespace";
 const part = (id) => byId(id, HTMLElement);
 const namespaceSelect = byId("namespace", HTMLSelectElement);
 const problemCount = h("span", { class: "badge", hidden: true });
-let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
 let stateBefore = "connecting";
 let mastersBefore;
+/** @type {ApiObject[]} The pages that the user can use in the selected namespace. */
+let pages = [];
 
 await startSession();
+let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
 await joinStream();
 subscribeSoon();
 drawFrame();
 watchConnection(drawConnection);
 drawConnection(connectionState());
 followProblems(drawProblemCount);
-listenToKeys(() => namespace);
+listenToKeys(() => ({ namespace, pages }));
 addEventListener("hashchange", async () => {
-  if (here().query.has("login")) await useLink();
+  if (here().query.has("login")) reportFailedLogin(await useLink());
   show({ takeFocus: true });
 });
 show({ takeFocus: false });
@@ -40,6 +42,7 @@ function show(how) {
   sessionStorage.setItem(NAMESPACE, namespace);
   drawNamespaces();
   part("menu-button").ariaExpanded = "false";
+  drawMenu();
   showPage(namespace, how);
 }
 
@@ -54,31 +57,47 @@ function drawNamespaces() {
   namespaceSelect.value = namespace;
 }
 
-function drawFrame() {
+async function drawMenu() {
+  const asked = namespace;
+  const usable = await usablePages(namespace);
+  if (asked !== namespace) return;
+  if (usable.length !== pages.length || usable.some((page) => !pages.includes(page))) drawLinks(usable);
+  pages = usable;
+  for (const each of [namespaceSelect, part("find"), part("pause")]) each.hidden = !pages.length;
+  for (const link of part("pages").querySelectorAll("a")) {
+    link.ariaCurrent = link.getAttribute("href") === href(here().parts[0] ?? "apps") ? "page" : null;
+    if (link.ariaCurrent) link.closest("details")?.setAttribute("open", "");
+  }
+}
+
+function drawLinks(usable) {
   const link = ({ name, title, icon }) => {
     const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
     return h("li", h("a", { href: href(name) }, picture, title, name === "problems" && problemCount));
   };
   const groups = Object.entries(
     Object.groupBy(
-      PAGES.filter((page) => page.group),
+      usable.filter((page) => page.group),
       (page) => page.group,
     ),
   );
   fill(
     part("pages"),
-    groups.map(([group, pages = []]) => {
-      const links = h("ul", { "aria-label": group }, pages.map(link));
-      return group === MORE ? h("details", h("summary", group), links) : [h("p", group), links];
+    groups.map(([group, own = []]) => {
+      const links = h("ul", { "aria-label": group }, own.map(link));
+      return group === MORE ? h("details", { "data-key": group }, h("summary", group), links) : [h("p", group), links];
     }),
   );
-  fill(part("user"), session.user.replace(/^system:serviceaccount:orchestr8-users:/, ""));
+}
+
+function drawFrame() {
+  fill(part("user"), userName());
   part("skip").onclick = () => document.querySelector("main")?.focus();
   part("menu-button").onclick = () => {
     part("menu-button").ariaExpanded = String(part("menu-button").ariaExpanded !== "true");
   };
-  part("find").onclick = () => openPalette(namespace);
-  part("keys").onclick = showKeys;
+  part("find").onclick = () => openPalette(namespace, pages);
+  part("keys").onclick = () => showKeys(pages);
   part("log-out").onclick = logOut;
   part("pause").onclick = () => {
     setPaused(!isPaused());
@@ -101,20 +120,20 @@ function drawConnection({ name, tone, text, master, revision }) {
     announce(`Connection: ${text}`, "spoken");
   // A hidden tab that reads the stream may be waiting for a login.
   if (name !== stateBefore && name === "stale") refresh();
-  if (name !== stateBefore || session.masters !== mastersBefore) drawOtherMasters(name, master);
+  if (name !== stateBefore || session.masters !== mastersBefore) drawLostContact(name, master);
   [stateBefore, mastersBefore] = [name, session.masters];
 }
 
-function drawOtherMasters(state, master) {
-  const problem = { reconnecting: "is not responding", "no quorum": "has no quorum; another master may have one" }[
-    state
-  ];
-  part("elsewhere").hidden = !problem || !session.masters.length;
-  fill(
-    part("elsewhere"),
-    problem && h("span", `${master ?? "This master"} ${problem}.`),
-    session.masters.map(moveButton),
-  );
+function drawLostContact(state, master) {
+  const problem = {
+    reconnecting: "is not responding",
+    stale: "has sent no current data",
+    "no quorum": "has no quorum",
+  }[state];
+  const warning = `${master ? `Master ${master}` : "The master"} ${problem}. This page shows the last known state, which may no longer be true.`;
+  document.body.classList.toggle("outdated", Boolean(problem));
+  part("elsewhere").hidden = !problem;
+  fill(part("elsewhere"), problem && h("span", warning), session.masters.map(moveButton));
 }
 
 /** Returns a button that opens this page on another master. Cookies are per host, so it uses a login link. */

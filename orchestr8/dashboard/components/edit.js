@@ -3,14 +3,14 @@
 // (dashboard/edit.py).
 
 import { modal } from "../lib/dialog.js";
+import { keepDraft, readDraft } from "../lib/drafts.js";
+import { permissionFor } from "../lib/permissions.js";
 import { action, announce, api, failure, fill, h, missingPermission, notice } from "../lib/ui.js";
 import { diffView, merged } from "./diff.js";
 import { outcomeView, whatIf } from "./outcome.js";
 import { yamlField, yamlView } from "./yaml.js";
 
 const EDIT = "/orchestr8/v1/edit";
-const OBJECT_PATH = /^\/(?:api|apis\/([^/]+))\/[^/]+\/(?:namespaces\/([^/]+)\/)?([^/]+)\/([^/]+)$/;
-const secretDrafts = new Map(); // kept in memory, because browsers may write sessionStorage to disk
 
 /**
  * Opens the editor in a dialog and resolves to whether it saved. Pass `path`, or `namespace` for a new object.
@@ -36,10 +36,8 @@ export async function openEditor({ title = "Edit", ...subject }) {
  * @param {() => void} [options.onClose]
  */
 export async function editForm({ path = "", namespace, text = "", onSaved, onClose }) {
-  const [, group = "", ...names] = OBJECT_PATH.exec(path) ?? [];
-  const [place, resource, name] = names.map((each) => decodeURIComponent(each ?? ""));
-  const need = path ? { verb: "update", group, resource, namespace: place, name } : undefined;
-  const form = new EditForm(path && decodeURIComponent(path), namespace || "default", onSaved);
+  const need = path ? permissionFor("update", path) : undefined;
+  const form = new EditForm(path && decodeURIComponent(path), namespace || "default", text, onSaved);
   const [opened, refusal] = await Promise.all([path ? form.read() : { text }, missingPermission(need)]);
   return form.draw(opened, need, refusal, onClose);
 }
@@ -50,11 +48,11 @@ class EditForm {
   versions = h("div");
   panel = h("div", { class: "stack", tabindex: -1 });
 
-  constructor(path, namespace, onSaved) {
+  constructor(path, namespace, template, onSaved) {
     this.path = path;
     this.namespace = namespace;
     this.onSaved = onSaved;
-    this.draftKey = `orchestr8.draft ${path || namespace}`;
+    this.draftKey = path || `${namespace} ${template}`;
     const about = path ? "Fields set by the server are omitted." : `The default namespace is ${namespace}.`;
     this.editor = yamlField("YAML", { rows: 22, oninput: () => this.typed() }, about);
     this.area = this.editor.textarea;
@@ -66,8 +64,7 @@ class EditForm {
   }
 
   draw(opened, need, refusal, onClose) {
-    const draft =
-      !refusal && (secretDrafts.get(this.draftKey) ?? JSON.parse(sessionStorage.getItem(this.draftKey) ?? "null"));
+    const draft = !refusal && readDraft(this.draftKey);
     const discard = () => {
       this.show(opened, opened.text);
       this.area.focus();
@@ -116,17 +113,8 @@ class EditForm {
   }
 
   keepDraft(draft) {
-    secretDrafts.delete(this.draftKey);
-    sessionStorage.removeItem(this.draftKey);
-    if (!draft) return;
-    if (/\bkind"?:\s*["']?Secret\b/.test(draft.base.text + draft.text)) {
-      return void secretDrafts.set(this.draftKey, draft);
-    }
-    try {
-      sessionStorage.setItem(this.draftKey, JSON.stringify(draft));
-    } catch {
-      secretDrafts.set(this.draftKey, draft); // sessionStorage is full
-    }
+    const isSecret = draft && /\bkind"?:\s*["']?Secret\b/.test(draft.base.text + draft.text);
+    keepDraft(this.draftKey, draft, { isSecret });
   }
 
   send(text, query = "") {

@@ -1,10 +1,25 @@
 // Starts and follows a drain, which the leader runs (master/drain/route.py), and shows the maintenance window.
 
-import { announce, api, command, dialog, field, fill, h, href, notice, path, section, status } from "../lib/ui.js";
+import {
+  action,
+  announce,
+  api,
+  command,
+  dialog,
+  field,
+  fill,
+  h,
+  href,
+  notice,
+  path,
+  section,
+  status,
+} from "../lib/ui.js";
 import { whatIf } from "./outcome.js";
 
 const DRAINS = "/orchestr8/v1/drains";
 const OPERATIONS = "/orchestr8/v1/operations/kube-system";
+const CHANGE_NODES = { verb: "patch", kind: "Node" };
 const RECONNECT_MS = 2_000;
 const TRANSIENT = [0, 429, 503, 504];
 const OPTIONS = {
@@ -65,12 +80,8 @@ function advice(_, flag) {
 export class Drain {
   content = h("div", { class: "stack" });
   element = section("Drain", this.content);
-  stopButton = h("button", { type: "button", onclick: () => this.cancel() }, "Stop draining");
-  skipButton = h(
-    "button",
-    { type: "button", class: "danger", onclick: () => this.skipVolumes() },
-    "Drain without waiting",
-  );
+  stopButton = action("Stop draining", { need: CHANGE_NODES, run: () => this.cancel() });
+  skipButton = action("Drain without waiting", { need: CHANGE_NODES, danger: true, run: () => this.skipVolumes() });
   lines = new Map(); // by number, because a master repeats them after a lost connection
   name = "";
   step = "";

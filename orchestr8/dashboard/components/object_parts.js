@@ -1,5 +1,19 @@
 // Columns and sections shared by the workload, pod, network and storage pages.
-import { action, age, facts, h, href, notice, objectLink, path, quote, requireKind, status, table } from "../lib/ui.js";
+import {
+  action,
+  age,
+  facts,
+  h,
+  href,
+  isKnownToBeAllowed,
+  notice,
+  objectLink,
+  path,
+  quote,
+  requireKind,
+  status,
+  table,
+} from "../lib/ui.js";
 import { problemList } from "./problem_list.js";
 import { imagesOf, podState, restartsOf } from "./workload_state.js";
 
@@ -56,7 +70,10 @@ export const imagesColumn = {
   text: (object) => imagesOf(object).join(" "),
 };
 
-export const nodeLink = (name) => (name ? objectLink("Node", "", name) : muted("none"));
+export function nodeLink(name) {
+  if (!name) return muted("none");
+  return isKnownToBeAllowed({ verb: "list", kind: "Node" }) ? objectLink("Node", "", name) : name;
+}
 
 /**
  * @param {string} namespace
@@ -99,11 +116,15 @@ export async function problemsOf(page, matches) {
   return list;
 }
 
-/** Keeps `list` filled from an API path. Returns an element with the list, or with the error if access is denied. */
+/**
+ * Keeps `list` filled from an API path, and returns an element with the list or the error. Without the permission, the
+ * element and its section are absent.
+ */
 export async function listOrReason(page, listPath, list, rowsOf = (items) => items) {
   const box = h("div", list);
   const draw = (items, error) => {
     list.show(rowsOf(items));
+    box.toggleAttribute("data-denied", error?.status === 403);
     if (error) box.replaceChildren(notice("idle", error.message));
     else if (!list.parentNode) box.replaceChildren(list);
   };

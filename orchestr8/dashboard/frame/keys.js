@@ -1,14 +1,16 @@
 // Keyboard shortcuts: `/` filters, `g` and a letter opens a page, `:` opens the palette, and `?` lists the shortcuts.
 
+import { APPLICATION } from "../components/application/summary.js";
 import { go, href, objectHref, path } from "../lib/addresses.js";
 import { api } from "../lib/api.js";
 import { dialog, modal } from "../lib/dialog.js";
 import { fill, h } from "../lib/dom.js";
+import { may, permissionFor } from "../lib/permissions.js";
 import { facts, field } from "../lib/widgets.js";
-import { PAGES } from "./pages.js";
 
 const KEYS_OFF = "orchestr8.keysOff"; // speech input can type single letters by accident
 const SEARCHED_KINDS = [
+  APPLICATION,
   "Deployment",
   "StatefulSet",
   "DaemonSet",
@@ -19,30 +21,34 @@ const SEARCHED_KINDS = [
   "Pod",
   "Ingress",
   "ConfigMap",
+  "PersistentVolumeClaim",
 ];
 const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
 const CHOICES_SHOWN = 12;
-const LISTED = PAGES.filter((page) => page.key);
+const DATABASE_LABEL = "orchestr8.io/database-engine";
 
-/** Installs the shortcuts. `namespace()` returns the selected namespace. */
-export function listenToKeys(namespace) {
+const withKeys = (pages) => pages.filter((page) => page.key);
+
+/** Installs the shortcuts. `current()` returns the selected `namespace` and the `pages` that the user can use. */
+export function listenToKeys(current) {
   let before = "";
   addEventListener("keydown", (event) => {
-    if (document.querySelector("dialog[open]")) return;
+    const { namespace, pages } = current();
+    if (!pages.length || document.querySelector("dialog[open]")) return;
     const [previous, key] = [before, event.key];
     before = key;
     const isTyping =
       event.target instanceof Element && event.target.matches("input:not([type=checkbox]), textarea, select");
     const isCommand = event.ctrlKey || event.metaKey || event.altKey;
-    const page = previous === "g" && LISTED.find((each) => each.key === key);
-    if (isCommand && key === "k") openPalette(namespace());
+    const page = previous === "g" && withKeys(pages).find((each) => each.key === key);
+    if (isCommand && key === "k") openPalette(namespace, pages);
     else if (isTyping || isCommand || localStorage.getItem(KEYS_OFF)) {
       before = "";
       return;
     } else if (page) go(href(page.name));
     else if (key === "/") searchBox()?.focus();
-    else if (key === ":") openPalette(namespace());
-    else if (key === "?") showKeys();
+    else if (key === ":") openPalette(namespace, pages);
+    else if (key === "?") showKeys(pages);
     else return;
     event.preventDefault();
   });
@@ -53,13 +59,13 @@ function searchBox() {
   return document.querySelector("main input[type=search]");
 }
 
-export function showKeys() {
+export function showKeys(pages) {
   const onchange = ({ target }) => localStorage.setItem(KEYS_OFF, target.checked ? "" : "true");
   const keys = [
     ["/", "Filter the list"],
     [": or Ctrl K", "Go to a page or an object"],
     ["?", "Show this list"],
-    ...LISTED.map(({ key, title }) => [`g ${key}`, title]),
+    ...withKeys(pages).map(({ key, title }) => [`g ${key}`, title]),
   ];
   const isOn = h("input", { type: "checkbox", checked: !localStorage.getItem(KEYS_OFF), onchange });
   dialog({
@@ -68,8 +74,8 @@ export function showKeys() {
   });
 }
 
-export function openPalette(namespace) {
-  const choices = LISTED.map(({ name, title }) => ({ text: title, note: "page", address: href(name) }));
+export function openPalette(namespace, pages) {
+  const choices = withKeys(pages).map(({ name, title }) => ({ text: title, note: "page", address: href(name) }));
   let found = [];
   let chosen = 0;
   const choose = (choice) => {
@@ -77,7 +83,7 @@ export function openPalette(namespace) {
     go(choice.address);
   };
   const draw = () => {
-    const words = input.value.toLowerCase().split(/\s+/);
+    const words = input.value.toLowerCase().split(/[\s/]+/);
     const matches = ({ text, note }) => words.every((word) => `${text} ${note}`.toLowerCase().includes(word));
     // Matches on the name rank above matches on the kind.
     const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word));
@@ -124,16 +130,13 @@ export function openPalette(namespace) {
   (async () => {
     for (const kind of SEARCHED_KINDS) {
       if (!element.open) return;
-      const { items } = await api.get(path(kind, namespace), { headers: NAMES_ONLY }).catch(() => ({ items: [] }));
-      for (const {
-        metadata: { name, namespace = "" },
-      } of items) {
-        choices.push({ text: name, note: `${kind} ${namespace}`, address: objectHref(kind, namespace, name) });
-      }
+      choices.push(...(await objectChoices(kind, namespace)));
       draw();
     }
     // Kinds come last, so that "web" finds a Deployment named web before the webhook kinds.
-    const kinds = await import("../lib/discovery.js").then(({ listedKinds }) => listedKinds()).catch(() => []);
+    const kinds = await import("../lib/discovery.js")
+      .then(({ listableKinds }) => listableKinds(namespace))
+      .catch(() => []);
     choices.push(
       ...kinds.map(({ kind, resource }) => ({
         text: kind,
@@ -143,4 +146,15 @@ export function openPalette(namespace) {
     );
     draw();
   })();
+}
+
+async function objectChoices(served, namespace) {
+  const [address, kind] = [path(served, namespace), served.kind ?? served];
+  if (!(await may(permissionFor("list", address)))) return [];
+  const { items } = await api.get(address, { headers: NAMES_ONLY }).catch(() => ({ items: [] }));
+  return (items ?? []).map(({ metadata: { name, namespace = "", labels = {} } }) => ({
+    text: name,
+    note: `${kind === "Deployment" && labels[DATABASE_LABEL] ? "Database" : kind} ${namespace}`,
+    address: objectHref(kind, namespace, name),
+  }));
 }

@@ -1,6 +1,9 @@
 // The list of pages. Each is a module in pages/. `key` is its shortcut after `g`, and `icon` is a path on a grid of 16
 // by 16. Pages without a group are not shown in the menu, and the group MORE is collapsed.
 
+import { may, missingPermission } from "../lib/permissions.js";
+import { session } from "./session.js";
+
 export const MORE = "More";
 
 const page = (name, title, key = "", group = "", icon = "") => ({ name, title, key, group, icon });
@@ -31,3 +34,48 @@ export const PAGES = [
   page("history", "History"),
   page("edit", "Edit"),
 ];
+
+const list = (kind) => ({ verb: "list", kind });
+
+/** The permission without which a page could only refuse. The other pages are for everybody who has a role. */
+const NEEDS = {
+  deploy: { verb: "create", kind: "Deployment" },
+  workloads: list("Deployment"),
+  databases: list("Deployment"),
+  logs: { verb: "get", kind: "Pod", subresource: "log" },
+  network: list("Service"),
+  storage: list("PersistentVolumeClaim"),
+  nodes: list("Node"),
+  masters: { verb: "get", path: "/orchestr8/v1/status" },
+  access: list("RoleBinding"),
+  settings: list("ClusterSettings"),
+  pod: list("Pod"),
+  images: list("Pod"),
+  whatif: list("Pod"),
+  sources: list("ConfigMap"),
+  audit: { verb: "list", group: "orchestr8.io", resource: "auditentries" },
+  notifications: list("Secret"),
+  "add-node": { verb: "create", kind: "Secret", namespace: "kube-system" },
+};
+
+/** Resolves to why the user cannot use a page in a namespace, or to "". */
+export function pageRefusal(name, namespace) {
+  return missingPermission(
+    NEEDS[name] && { namespace: name === "deploy" ? namespace || "default" : namespace, ...NEEDS[name] },
+  );
+}
+
+export async function hasRole() {
+  return (
+    session.everywhere ||
+    session.namespaces.length > 0 ||
+    (await Promise.all(Object.values(NEEDS).map(may))).includes(true)
+  );
+}
+
+/** Resolves to the pages that the user can use in a namespace. */
+export async function usablePages(namespace) {
+  if (!(await hasRole())) return [];
+  const refusals = await Promise.all(PAGES.map(({ name }) => pageRefusal(name, namespace)));
+  return PAGES.filter((_, index) => !refusals[index]);
+}

@@ -6,9 +6,10 @@ import { ApiError } from "../lib/api.js";
 import { connectionState, isPaused, watchConnection } from "../lib/connection.js";
 import { clean, fill, h } from "../lib/dom.js";
 import { follow, followProblems } from "../lib/live.js";
+import { missingPermission, permissionFor } from "../lib/permissions.js";
 import { command, empty, failure } from "../lib/widgets.js";
-import { PAGES } from "./pages.js";
-import { session } from "./session.js";
+import { hasRole, PAGES, pageRefusal } from "./pages.js";
+import { session, userName } from "./session.js";
 
 const SLOW_MS = 400; // the previous page stays visible for this long, to avoid flicker
 const main = document.querySelector("main");
@@ -35,20 +36,23 @@ export async function showPage(namespace, { takeFocus }) {
     query,
   } = here();
   const known = PAGES.find((each) => each.name === name);
-  for (const link of document.querySelectorAll("#menu a")) {
-    link.ariaCurrent = link.getAttribute("href") === `#/${name}` ? "page" : null;
-    if (link.ariaCurrent) link.closest("details")?.setAttribute("open", "");
-  }
-
   const head = new Head(known?.title ?? "Page not found", signal);
   const body = h("div", { class: "stack" });
   const fail = (error) => fill(body, failure(error));
   const slow = setTimeout(() => signal.aborted || fill(main, empty("Loading…")), SLOW_MS);
   try {
     if (!known) throw new Error("There is no dashboard page at this URL.");
-    const { default: draw } = await import(`../pages/${name}.js`).catch(explainImportFailure);
-    signal.throwIfAborted();
-    fill(body, await draw(newPage({ parts, query, namespace, signal }, head, fail)));
+    // The page of one object has the namespace in its URL, and checks the permissions there.
+    const [isMember, refusal] = await Promise.all([hasRole(), !parts.length && pageRefusal(name, namespace)]);
+    if (isMember) {
+      if (refusal) throw new ApiError(403, `Your role does not include this page. ${refusal}`);
+      const { default: draw } = await import(`../pages/${name}.js`).catch(explainImportFailure);
+      signal.throwIfAborted();
+      fill(body, await draw(newPage({ parts, query, namespace, signal }, head, fail)));
+    } else {
+      head.setTitle("You have no role yet");
+      fill(body, withoutRole());
+    }
   } catch (error) {
     if (known && !signal.aborted && error.status === undefined && error.constructor !== Error) console.error(error);
     if (error.status === 0 && !signal.aborted) unanswered = signal;
@@ -61,6 +65,16 @@ export async function showPage(namespace, { takeFocus }) {
     scrollTo(0, 0);
     if (!body.contains(document.activeElement)) head.heading.focus({ preventScroll: true });
   }
+}
+
+function withoutRole() {
+  return h(
+    "section",
+    { class: "card stack" },
+    h("p", "You are logged in as ", h("strong", userName()), ", but this user has no access to anything."),
+    h("p", 'Ask an administrator to grant you a role, on the page "Users and access".'),
+    h("div", h("button", { type: "button", onclick: () => location.reload() }, "Check again")),
+  );
 }
 
 function explainImportFailure(error) {
@@ -88,6 +102,8 @@ function newPage(given, head, fail) {
     async live(listPath, draw, { optional } = {}) {
       const refused = (error) => draw([], error);
       try {
+        const missing = optional && (await missingPermission(permissionFor("list", listPath)));
+        if (missing) throw new ApiError(403, missing);
         await follow(listPath, draw, signal, optional ? refused : fail);
       } catch (error) {
         if (!optional || error.status === undefined) throw error;

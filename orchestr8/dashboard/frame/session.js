@@ -3,19 +3,27 @@
 import { here, setQuery } from "../lib/addresses.js";
 import { api, KEY, send, sessionHeader, whenLoggedOut } from "../lib/api.js";
 import { modal } from "../lib/dialog.js";
-import { fill, h } from "../lib/dom.js";
+import { byId, fill, h } from "../lib/dom.js";
+import { keepOnlyDraftsOf } from "../lib/drafts.js";
 import { setServerTime } from "../lib/time.js";
-import { announce, command, field, notice } from "../lib/widgets.js";
+import { announce, command, field, notice, shortUserName } from "../lib/widgets.js";
 import { continueSingleSignOn, goToProvider, isSingleSignOnEnabled, openProviderInNewTab } from "./single_sign_on.js";
 
 const SESSION = "/orchestr8/v1/session";
 const LOGGED_OUT = "orchestr8.loggedOut"; // stops a client certificate from logging straight back in
+const NOT_ENDED =
+  "This browser is logged out, but the session could not be ended, because the masters did not confirm the logout. " +
+  "If somebody has copied the session, their copy still works.";
+const LOGOUT_MS = 3_000;
 const RENEW_MS = 4 * 60_000;
 /** @type {{promise: Promise<unknown>, done(): void} | null} The open login dialog. */
 let pendingLogin = null;
 
 /** The current session: `user`, `namespaces`, `everywhere`, and a login link for each other master. */
 export const session = { masters: [] };
+
+/** Returns the name under which the pages show the current user. */
+export const userName = () => shortUserName(session.user);
 
 /** Resolves once a user is logged in, by single sign-on, a link, an existing session, a certificate or the form. */
 export async function startSession() {
@@ -25,8 +33,13 @@ export async function startSession() {
     (localStorage.getItem(KEY) && (await succeeds(renew()))) ||
     (!localStorage.getItem(LOGGED_OUT) && (await succeeds(logIn(SESSION))));
   if (!isIn) await promptForLogin(refusal);
+  else reportFailedLogin(refusal);
   whenLoggedOut(logInAgain);
-  addEventListener("storage", ({ key }) => key === LOGGED_OUT && localStorage.getItem(key) && location.reload());
+  addEventListener("storage", ({ key }) => {
+    if (key !== LOGGED_OUT || !localStorage.getItem(key)) return;
+    keepOnlyDraftsOf("");
+    location.reload();
+  });
   addEventListener("storage", ({ key }) => key === KEY && succeeds(renew()));
   setInterval(() => refresh().then(findMasters), RENEW_MS);
   findMasters();
@@ -40,6 +53,11 @@ export async function useLink(code = here().query.get("login")) {
     () => "",
     (error) => error.message,
   );
+}
+
+/** Reports a login that failed in a browser that already has a session. `reason` may be "". */
+export function reportFailedLogin(reason) {
+  if (reason) announce(`You are still logged in as ${userName()}, because the new login failed: ${reason}`, "bad");
 }
 
 /** Completes a login that returns from the identity provider. Resolves to an error message, or "". */
@@ -65,10 +83,21 @@ export function refresh() {
 }
 
 export async function logOut() {
+  const options = { method: "DELETE", headers: sessionHeader(), signal: AbortSignal.timeout(LOGOUT_MS) };
+  const isEnded = await send(SESSION, options).then(
+    () => true,
+    (error) => error.status === 401,
+  );
   // Without a quorum the masters cannot record the logout, but removing the key still logs this browser out.
-  await succeeds(send(SESSION, { method: "DELETE", headers: sessionHeader(), signal: AbortSignal.timeout(3_000) }));
   localStorage.removeItem(KEY);
   localStorage.setItem(LOGGED_OUT, "true");
+  keepOnlyDraftsOf("");
+  if (!isEnded) {
+    // A reload would replace the warning with the browser's error page.
+    byId("frame", HTMLElement).hidden = true;
+    document.querySelector("main")?.replaceChildren();
+    await promptForLogin(NOT_ENDED);
+  }
   location.reload();
 }
 
@@ -104,6 +133,7 @@ function storeSession({ key, time, ...about }) {
   localStorage.removeItem(LOGGED_OUT);
   localStorage.setItem(KEY, key);
   setServerTime(time);
+  keepOnlyDraftsOf(about.user);
   if (session.user && session.user !== about.user) location.reload(); // never show one user's data to another
   Object.assign(session, about);
   pendingLogin?.done();

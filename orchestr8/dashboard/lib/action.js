@@ -1,9 +1,10 @@
-// Buttons that respect the user's permissions and the cluster's state, and explain why they are unavailable.
+// Buttons that are absent without the permission, and explain themselves while the connection blocks them.
 
 import { connectionState, watchConnection } from "./connection.js";
 import { dialog } from "./dialog.js";
 import { clean, h } from "./dom.js";
-import { missingPermission } from "./permissions.js";
+import { errorText } from "./error_text.js";
+import { isKnownToBeAllowed, missingPermission } from "./permissions.js";
 import { announce } from "./widgets.js";
 
 const updates = new WeakMap();
@@ -16,8 +17,8 @@ watchConnection(({ refusal }) => {
 });
 
 /**
- * Returns a button. It uses aria-disabled instead of `disabled`, so that keyboard and touch users can still get the
- * reason.
+ * Returns a button. While it is blocked, it uses aria-disabled instead of `disabled`, so that keyboard and touch users
+ * can still get the reason.
  * @param {string} label
  * @param {object} options
  * @param {() => unknown} options.run Performs the action. Returning false suppresses the `done` message.
@@ -29,10 +30,12 @@ watchConnection(({ refusal }) => {
  * @param {boolean} [options.writes] Whether the action needs a quorum and a live connection.
  */
 export function action(label, { need, run, confirm, danger, primary, done, writes = true }) {
-  let missing = "";
+  let missing = isKnownToBeAllowed(need) ? "" : "Your permissions are being checked.";
   let isRunning = false;
   const refusal = () => missing || (writes && connectionState().refusal) || "";
   const update = () => {
+    if (missing) button.dataset.denied = clean(missing);
+    else delete button.dataset.denied;
     button.ariaDisabled = refusal() ? "true" : null;
     if (refusal()) button.title = clean(refusal());
     else button.removeAttribute("title");
@@ -54,7 +57,7 @@ export function action(label, { need, run, confirm, danger, primary, done, write
       const body = typeof confirm === "string" ? h("p", confirm) : confirm;
       await (confirm ? dialog({ title: label, body, submit: label, danger, run: perform }) : perform());
     } catch (error) {
-      if (error.name !== "AbortError") announce(error.message, "bad");
+      if (error.name !== "AbortError") announce(errorText(error.message), "bad");
     }
     isRunning = false;
   };

@@ -1,5 +1,6 @@
 // Sends API requests as the user. A session consists of a cookie and a key (see logins.py); this module adds the key.
 
+import { errorText } from "./error_text.js";
 import { waitForRelease } from "./pointer.js";
 import { announce } from "./widgets.js";
 
@@ -15,10 +16,10 @@ const PATCHES = {
 const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/(why|reach|revisions))\//;
 const NOT_COPIED = "the access is revoked, but the backups do not have that change yet"; // see well_known.py
 
-/** A failed request. `status` is 0 if there was no response. `body` is the API's Status object. */
+/** A failed request. `status` is 0 if there was no response. `body` is the API's Status object, unchanged. */
 export class ApiError extends Error {
   constructor(status, message, body = null) {
-    super(message);
+    super(errorText(message));
     this.status = status;
     this.body = body;
   }
@@ -49,7 +50,7 @@ export async function send(path, options) {
   }
   if (response.ok) return response;
   const body = await response.json().catch(() => null);
-  throw new ApiError(response.status, body?.message ?? `${response.status} ${response.statusText}`, body);
+  throw new ApiError(response.status, body?.message ?? `The request failed (HTTP ${response.status}).`, body);
 }
 
 export function sessionHeader(key = localStorage.getItem(KEY)) {

@@ -10,12 +10,14 @@ let pulse = null;
 let isBroken = false;
 /** @type {number | null} */
 let pausedAt = null;
-const startedAt = Date.now();
+/** @type {number | null} When this tab first asked for the stream. The login before it may take any time. */
+let startedAt = null;
 
 /** The lists whose watch is interrupted, each with the time of the interruption. */
 export const interrupted = new Map();
 
 listen((message) => {
+  if (message.want) startedAt ??= Date.now();
   if (message.pulse) {
     if (Date.now() - message.pulse.receivedAt < 500) setServerTime(message.pulse.time);
     [pulse, isBroken] = [message.pulse, false];
@@ -58,7 +60,7 @@ export function setPaused(paused) {
 /** Returns {name, tone, text, master, revision, refusal}. `refusal` is the reason why writes are blocked, if any. */
 export function connectionState() {
   const secondsSince = (time) => (Date.now() - time) / 1000;
-  const silent = secondsSince(Math.min(pulse?.receivedAt ?? startedAt, ...interrupted.values()));
+  const silent = secondsSince(Math.min(pulse?.receivedAt ?? startedAt ?? Date.now(), ...interrupted.values()));
   const old = silent + (pulse?.ageSeconds ?? 0);
   const asOf = (seconds) => `as of ${duration(seconds)} ago`;
   const state = (name, tone, text, refusal) => ({

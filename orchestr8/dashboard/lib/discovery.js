@@ -2,11 +2,12 @@
 
 import { kindOf } from "./addresses.js";
 import { api } from "./api.js";
+import { may } from "./permissions.js";
 
 const AGGREGATED_DISCOVERY = { accept: "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList" };
 
-/** Resolves to the listable kinds, in the format of `kindOf` plus `verbs` and a `resource` such as jobs.batch. */
-export async function listedKinds(signal) {
+/** Resolves to the kinds that have lists, in the format of `kindOf` plus `verbs` and a `resource` such as jobs.batch. */
+async function listedKinds(signal) {
   const answers = await Promise.all(
     ["/api", "/apis"].map((root) => api.get(root, { signal, headers: AGGREGATED_DISCOVERY })),
   );
@@ -30,6 +31,15 @@ export async function listedKinds(signal) {
     }
   }
   return [...found.values()];
+}
+
+/** Resolves to the kinds of `listedKinds` that the user may list in a namespace, or in all of them. */
+export async function listableKinds(namespace, signal) {
+  const kinds = await listedKinds(signal);
+  const mayList = ({ group, plural, namespaced }) =>
+    may({ verb: "list", group, resource: plural, namespace: namespaced ? namespace : "" });
+  const allowed = await Promise.all(kinds.map(mayList));
+  return kinds.filter((_, index) => allowed[index]);
 }
 
 /** Resolves to the kind for a name such as `deployment` or `deployments.apps`, or to undefined. */

@@ -7,7 +7,7 @@ export { isPaused } from "./connection.js";
 export { dialog } from "./dialog.js";
 export { clean, fill, h, svg } from "./dom.js";
 export { clearFieldErrors, fieldError, showFieldErrors } from "./field_errors.js";
-export { may, missingPermission } from "./permissions.js";
+export { isKnownToBeAllowed, may, missingPermission } from "./permissions.js";
 export { table } from "./table.js";
 export { age, bytes, duration, now } from "./time.js";
 export {
@@ -21,6 +21,7 @@ export {
   notice,
   quote,
   section,
+  shortUserName,
   status,
   tabs,
 } from "./widgets.js";

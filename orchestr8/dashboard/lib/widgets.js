@@ -1,6 +1,7 @@
 // Small widgets shared by all pages.
 
 import { byId, clean, fill, h } from "./dom.js";
+import { errorText } from "./error_text.js";
 
 const TOAST_MS = { bad: 15_000, "warn pinned": 15_000, other: 6_000 };
 let ids = 0;
@@ -38,7 +39,7 @@ export function empty(...text) {
 }
 
 export function failure(error) {
-  return notice(error.status === 403 || error.status === 404 ? "warn" : "bad", error.message);
+  return notice(error.status === 403 || error.status === 404 ? "warn" : "bad", errorText(error.message));
 }
 
 export function field(label, input, hint) {
@@ -67,6 +68,11 @@ export function command(text) {
     "Copy",
   );
   return h("div", { class: "command" }, h("code", text), button);
+}
+
+/** Returns a user's name without the prefix that all token users share. */
+export function shortUserName(user) {
+  return user.replace(/^system:serviceaccount:orchestr8-users:/, "");
 }
 
 /** Quotes a word for the shell, if necessary. */

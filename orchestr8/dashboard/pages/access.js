@@ -4,21 +4,7 @@ import { isBuiltIn, revoke, roleChooser, subjectName } from "../components/grant
 import { fieldRow, select, textInput } from "../components/inputs.js";
 import { listOrReason, scopeOption, textColumn } from "../components/object_parts.js";
 import { addDeveloperButton, addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
-import {
-  action,
-  api,
-  command,
-  dialog,
-  field,
-  h,
-  may,
-  missingPermission,
-  notice,
-  objectLink,
-  path,
-  section,
-  table,
-} from "../lib/ui.js";
+import { action, api, command, dialog, field, h, may, notice, objectLink, path, section, table } from "../lib/ui.js";
 
 const TYPES = { TokenUser: "Token user", User: "Certificate user", Group: "Group", ServiceAccount: "ServiceAccount" };
 
@@ -35,9 +21,6 @@ export default async function (page) {
     addDeveloperButton(page),
     addUserButton(page),
   );
-  const refusal = await missingPermission({ ...need, verb: "list" });
-  if (refusal) return notice("warn", `${refusal} Managing access needs the admin role.`);
-
   const [roles, users] = await Promise.all([rolesSection(page), usersSection(page)]);
   const certificates = section(
     "Certificate users",

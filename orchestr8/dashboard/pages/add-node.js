@@ -10,7 +10,6 @@ import {
   field,
   fill,
   h,
-  missingPermission,
   notice,
   now,
   objectLink,
@@ -32,9 +31,6 @@ const tokenField = (secret, name) => atob(secret.data?.[name] ?? "");
 /** @param {Page} page */
 export default async function (page) {
   page.command("orchestr8 token list");
-  const refusal = await missingPermission({ verb: "create", ...SECRETS });
-  if (refusal) return notice("warn", `Only an administrator can create a join token. ${refusal}`);
-
   const role = select([
     ["worker", "Worker: runs pods"],
     ["master", "Master: also stores the cluster's state"],

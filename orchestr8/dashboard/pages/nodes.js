@@ -15,6 +15,7 @@ import {
   facts,
   failure,
   fill,
+  go,
   h,
   href,
   meter,
@@ -38,7 +39,13 @@ export default function (page) {
 
 async function allNodes(page) {
   page.command("orchestr8 top nodes --history");
-  page.actions(h("a", { class: "button primary", href: href("add-node") }, "Add node"));
+  page.actions(
+    action("Add node", {
+      need: { verb: "create", kind: "Secret", namespace: "kube-system" },
+      primary: true,
+      run: () => go(href("add-node")),
+    }),
+  );
   let nodes = [];
   let pods = null;
   let roles = new Map();
@@ -63,7 +70,6 @@ async function allNodes(page) {
     empty: "No node has joined yet.",
   });
   const grid = h("div", { class: "stack" }, empty("Loading…"));
-  const refusal = h("div");
   const maintenance = h("div");
   const drawList = () =>
     list.show(
@@ -79,13 +85,12 @@ async function allNodes(page) {
     const names = (some) => some.map(({ metadata }) => metadata.name);
     if (pods) fill(grid, podGrid(names(nodes), pods, new Set(names(nodes.filter(isSilent)))));
   };
-  const onNodes = (items, error) => {
-    [nodes, list.hidden] = [items, Boolean(error)];
-    fill(refusal, error && notice("idle", `Cannot list nodes: ${error.message}`));
+  const onNodes = (items) => {
+    nodes = items;
     drawList();
     drawGrid();
   };
-  await page.live(path("node"), onNodes, { optional: true });
+  await page.live(path("node"), onNodes);
 
   // The page does not wait for these: an unresponsive node takes seconds to time out, and there may be thousands of
   // pods.
@@ -95,21 +100,19 @@ async function allNodes(page) {
       .catch(() => ({ items: [] }));
     return new Map(items.map((item) => [item.name, item]));
   };
-  if (!list.hidden) {
-    await followRoles(page, "", (found) => {
-      roles = found;
-      drawList();
-    });
-    page.every(15, async () => fill(maintenance, await maintenanceView(page.signal)));
-    page.every(300, async () => {
-      days = await read("step=30");
-      drawList();
-    });
-    page.every(15, async () => {
-      latest = await read("minutes=2");
-      drawList();
-    });
-  }
+  await followRoles(page, "", (found) => {
+    roles = found;
+    drawList();
+  });
+  page.every(15, async () => fill(maintenance, await maintenanceView(page.signal)));
+  page.every(300, async () => {
+    days = await read("step=30");
+    drawList();
+  });
+  page.every(15, async () => {
+    latest = await read("minutes=2");
+    drawList();
+  });
   const onPods = (items, error) => {
     if (error) {
       fill(grid, notice("idle", error.message));
@@ -120,7 +123,7 @@ async function allNodes(page) {
   };
   page.live(path("pod", page.namespace), onPods, { optional: true });
   const title = page.namespace ? `Pods in ${page.namespace} by node` : "Pods by node";
-  return [refusal, list, section(title, grid), maintenance];
+  return [list, section(title, grid), maintenance];
 }
 
 function capacityOf(node, name) {
@@ -158,7 +161,6 @@ async function oneNode(page, name) {
   /** @type {Drain | null} */
   let drain = null;
   let roles = "";
-  let isRefused = false;
   const head = h("div", { class: "stack" });
   const about = h("div");
   const requested = h("div");
@@ -199,15 +201,14 @@ async function oneNode(page, name) {
     podList.show(pods);
     if (node) fill(requested, requestsOf(node, pods));
   };
-  const onNode = (items, error) => {
+  const onNode = (items) => {
     const found = items[0] ?? null;
     if (drain && !drain.parameters.reboot && node?.spec?.unschedulable && !found?.spec?.unschedulable) fill(draining);
-    [node, isRefused] = [found, Boolean(error)];
+    node = found;
     page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, edit, drainButton]);
     const silence =
       node && isSilent(node) && notice("warn", "This node is not responding. The page shows its last reported state.");
-    const missing = error ? `Cannot read the node: ${error.message}` : "Node not found.";
-    fill(head, node ? [h("div", { class: "row" }, statesOf(node)), silence] : notice("idle", missing));
+    fill(head, node ? [h("div", { class: "row" }, statesOf(node)), silence] : notice("idle", "Node not found."));
     fill(about, node && factsOf(node, roles));
     conditions.show(node?.status?.conditions ?? []);
     drawPods();
@@ -217,7 +218,7 @@ async function oneNode(page, name) {
     drawPods();
   };
   const selector = new URLSearchParams({ fieldSelector: `metadata.name=${name}` });
-  await page.live(`${path("node")}?${selector}`, onNode, { optional: true });
+  await page.live(`${path("node")}?${selector}`, onNode);
   // A drain affects the pods of all namespaces. Users who may not list them all see only the selected namespace.
   const namespace = await page.live(podsOn(name), onPods).then(
     () => "",
@@ -227,7 +228,7 @@ async function oneNode(page, name) {
         : Promise.reject(error),
   );
   const podSection = section(namespace ? `Pods in ${namespace}` : "Pods", podList);
-  if (!node) return [head, (isRefused || pods.length > 0) && podSection];
+  if (!node) return [head, pods.length > 0 && podSection];
   const running = await Drain.find(name, page.signal);
   drain ??= running;
   fill(draining, drain?.element);

@@ -1,19 +1,6 @@
 // The Notifications page: lists, adds, tests and removes notification channels.
 
-import {
-  action,
-  age,
-  api,
-  dialog,
-  field,
-  fill,
-  h,
-  missingPermission,
-  notice,
-  quote,
-  status,
-  table,
-} from "../lib/ui.js";
+import { action, age, api, dialog, field, fill, h, notice, quote, status, table } from "../lib/ui.js";
 
 const PATH = "/orchestr8/v1/notifications";
 const CLUSTER_NAMESPACE = "kube-system";
@@ -111,8 +98,6 @@ export default async function (page) {
 
   page.command(`orchestr8 notify list${namespace ? ` -n ${quote(namespace)}` : ""}`);
   page.actions(adding("Add a webhook", webhookFields, true), adding("Add email", mailFields));
-  const missing = await missingPermission(secrets("list", namespace));
-  if (missing) return notice("idle", "Channels are Secrets, because their URLs are credentials. ", missing);
   await page.every(5, refresh);
   const about = "An alert is sent when a problem has lasted 30 seconds, and again when it is resolved.";
   return [h("p", { class: "muted" }, about), outcome, list];

@@ -1,9 +1,10 @@
 // The Objects page: lists the objects of any served kind, with the same columns as `orchestr8 get`.
 
 import { editButton, scopeOption, textColumn } from "../components/object_parts.js";
-import { listedKinds } from "../lib/discovery.js";
+import { listableKinds } from "../lib/discovery.js";
 import {
   action,
+  announce,
   api,
   command,
   failure,
@@ -28,10 +29,14 @@ const DELETE_WARNINGS = {
 
 /** @param {Page} page */
 export default async function (page) {
-  const [resource = "configmaps"] = page.parts;
-  const kinds = await listedKinds(page.signal);
+  const kinds = await listableKinds(page.namespace, page.signal);
+  const [resource = (kinds.find((each) => each.resource === "configmaps") ?? kinds[0])?.resource] = page.parts;
   const kind = kinds.find((each) => each.resource === resource);
-  if (!kind) return [chooser(kinds, ""), notice("warn", `The cluster does not serve the kind ${resource}.`)];
+  if (!kind)
+    return [
+      chooser(kinds, ""),
+      notice("warn", `The kind ${resource} does not exist, or you do not have permission to list it.`),
+    ];
   const namespace = kind.namespaced ? page.namespace : "";
   page.command(`orchestr8 get ${quote(resource)}${kind.namespaced ? ` ${scopeOption(namespace)}` : ""}`);
 
@@ -135,9 +140,26 @@ function deleteButton(kind, namespace, name, refresh) {
     ),
     command(`orchestr8 delete ${quote(`${kind.resource}/${name}`)}${namespace && ` ${scopeOption(namespace)}`}`),
   );
-  const run = () => api.delete(path(kind, namespace, name), { propagationPolicy: "Background" }).then(refresh);
+  const run = async () => {
+    const address = path(kind, namespace, name);
+    await api.delete(address, { propagationPolicy: "Background" });
+    const left = await api.latest(address).catch((error) => (error.status === 404 ? null : {}));
+    await refresh();
+    announce(...deletionReport(name, left));
+  };
   const need = { verb: "delete", group: kind.group, resource: kind.plural, namespace, name };
-  return action("Delete", { need, run, confirm, danger: true, done: `${name} was deleted.` });
+  return action("Delete", { need, run, confirm, danger: true });
+}
+
+/**
+ * Returns the text and tone for a deletion that was accepted. `left` is the object afterwards, or null if it is gone.
+ * @returns {[string, string]}
+ */
+function deletionReport(name, left) {
+  if (!left || (left.metadata && !left.metadata.deletionTimestamp)) return [`${name} was deleted.`, "ok"];
+  const finalizers = left.metadata?.finalizers ?? [];
+  if (!finalizers.length) return [`${name} is being deleted.`, "busy"];
+  return [`${name} is not deleted yet. It waits for these finalizers: ${finalizers.join(", ")}.`, "warn"];
 }
 
 function createButton({ kind, group, version, plural }, namespace, refresh) {

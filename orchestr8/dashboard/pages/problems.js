@@ -3,8 +3,9 @@
 import { groupByCause, hasFailingPods, OUT_OF_CONTACT, problemList, problemsIn } from "../components/problem_list.js";
 import { rollBackRemedy } from "../components/rollback_remedy.js";
 import { isOutOfContact, watchContact } from "../lib/connection.js";
-import { duration, fill, h, href, status } from "../lib/ui.js";
+import { duration, fill, h, href, isKnownToBeAllowed, status } from "../lib/ui.js";
 
+const ADMINISTRATOR = { verb: "*", group: "*", resource: "*" };
 const MAX_CARDS = 50;
 
 /** @param {Page} page */
@@ -51,8 +52,8 @@ export default async function (page) {
   return [tiles, list];
 }
 
-function textOf({ hurts, reason, cause, affects = [] }) {
-  return [hurts, reason, cause, ...affects.map(({ namespace, name }) => `${namespace}/${name}`)]
+function textOf({ hurts, reason, cause, summary = "", affects = [] }) {
+  return [hurts, reason, cause, summary, ...affects.map(({ namespace, name }) => `${namespace}/${name}`)]
     .join(" ")
     .toLowerCase();
 }
@@ -64,7 +65,11 @@ function noProblems(summary, namespace) {
   const heading = status("ok", namespace ? `No problems in ${namespace}` : "No problems");
   const uncovered =
     summary?.volumeBackups?.NoTarget &&
-    h("p", "Volumes are not backed up. ", h("a", { href: href("storage") }, "Set up a backup target"), ".");
+    h(
+      "p",
+      "Volumes are not backed up. ",
+      isKnownToBeAllowed(ADMINISTRATOR) && h("a", { href: href("storage") }, "Set up a backup target"),
+    );
   return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail), uncovered);
 }
 

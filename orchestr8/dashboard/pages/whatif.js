@@ -2,21 +2,7 @@
 
 import { outcomeView, whatIf } from "../components/outcome.js";
 import { yamlField } from "../components/yaml.js";
-import {
-  action,
-  api,
-  empty,
-  failure,
-  field,
-  fill,
-  h,
-  href,
-  missingPermission,
-  notice,
-  path,
-  quote,
-  section,
-} from "../lib/ui.js";
+import { action, api, empty, failure, field, fill, go, h, href, may, path, quote, section } from "../lib/ui.js";
 
 const SCALED = ["deployment", "statefulset"];
 const ASSUMED =
@@ -25,18 +11,25 @@ const ASSUMED =
 /** @param {Page} page */
 export default async function (page) {
   page.title("What if");
-  page.actions(h("a", { class: "button", href: href("edit") }, "New object"));
-  const nodesRefusal = await missingPermission({ verb: "list", kind: "node" });
-  const [nodes, workloads] = await Promise.all([nodesRefusal ? [] : listed("node"), workloadsOf(page)]);
+  page.actions(
+    action("New object", {
+      need: { verb: "create", kind: "ConfigMap", namespace: page.namespace || "default" },
+      run: () => go(href("edit")),
+    }),
+  );
+  const seesNodes = await may({ verb: "list", kind: "node" });
+  const [nodes, workloads] = await Promise.all([listed("node"), workloadsOf(page)]);
   const forms = {
-    drain: ["nodes are drained", nodeForm("drain", nodes, nodesRefusal, page)],
-    lose: ["hosts fail", nodeForm("lose", nodes, nodesRefusal, page)],
+    ...(seesNodes && {
+      drain: ["nodes are drained", nodeForm("drain", nodes, page)],
+      lose: ["hosts fail", nodeForm("lose", nodes, page)],
+    }),
     add: ["a workload gets more replicas", replicasForm(workloads)],
     apply: ["a manifest is applied", manifestForm(page.namespace || "default")],
   };
-  const linked = ["drain", "lose"].find((name) => page.query.has(name));
+  const linked = ["drain", "lose"].find((name) => seesNodes && page.query.has(name));
   const options = Object.entries(forms).map(([value, [label]]) => h("option", { value }, label));
-  const choice = h("select", { value: linked ?? (nodesRefusal ? "add" : "drain") }, options);
+  const choice = h("select", { value: linked ?? (seesNodes ? "drain" : "add") }, options);
   const inputs = h("div", { class: "stack" });
   const answer = h("div", { "aria-live": "polite" });
   const form = () => forms[choice.value][1];
@@ -77,7 +70,7 @@ export default async function (page) {
   return [question, section("Outcome", answer)];
 }
 
-function nodeForm(verb, nodes, refusal, page) {
+function nodeForm(verb, nodes, page) {
   const linked = page.query.get(verb)?.split(",") ?? [];
   const boxes = nodes.map(({ metadata: { name } }) =>
     h("input", { type: "checkbox", value: name, checked: linked.includes(name) }),
@@ -89,14 +82,10 @@ function nodeForm(verb, nodes, refusal, page) {
     boxes.map((box) => field(box.value, box)),
   );
   return {
-    inputs: refusal
-      ? notice("warn", refusal)
-      : boxes.length
-        ? list
-        : h("p", { class: "muted" }, "The cluster has no nodes."),
+    inputs: boxes.length ? list : h("p", { class: "muted" }, "The cluster has no nodes."),
     command: () => `orchestr8 whatif ${verb} ${quote(chosen().join(",") || "NODE")}`,
     question() {
-      if (!chosen().length) throw new Error(refusal || "Choose a node.");
+      if (!chosen().length) throw new Error("Choose a node.");
       return { action: verb, nodes: chosen() };
     },
   };
@@ -145,10 +134,6 @@ async function workloadsOf(page) {
 /** Resolves to the metadata of all objects of a kind, or to an empty list if the user may not list them. */
 async function listed(kind, namespace) {
   const headers = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
-  try {
-    return (await api.get(path(kind, namespace), { headers })).items ?? [];
-  } catch (error) {
-    if (error.status !== 403) throw error;
-    return [];
-  }
+  if (!(await may({ verb: "list", kind, namespace }))) return [];
+  return (await api.get(path(kind, namespace), { headers })).items ?? [];
 }

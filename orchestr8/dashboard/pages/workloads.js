@@ -41,7 +41,7 @@ export default async function (page) {
   page.actions(deployButton(namespace || "default"));
   const list = table({
     label: "Workloads",
-    empty: ["There are no workloads yet. ", h("a", { href: href("deploy") }, "Deploy an application"), "."],
+    empty: "There are no workloads yet.",
     compact: true,
     columns: [
       ...nameColumns(namespace),

@@ -51,7 +51,7 @@ def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
     form.get_by_label("Type").select_option("Group")
     form.get_by_label("Role").select_option("cluster-admin")
     button(form, "Grant").click()
-    expect(form.get_by_role("alert")).to_contain_text("forbidden")
+    expect(form.get_by_role("alert")).to_contain_text("You cannot grant this role")
     form.get_by_label("Role").select_option("view")
     _confirm(joanna, "Grant")
     question = ("auth", "can-i", "list", "pods", "-n", "shop", "--as=sam", "--as-group=Support Team")
@@ -133,7 +133,7 @@ def test_restricted_users_are_told_what_they_lack(visit):
     expect_refused(viewer, button(viewer.page, "Edit Ingress"), "patch clustersettings")
     for tab, page, text in (
         (viewer, "deploy", "permission to create deployments"),
-        (viewer, "add-node", "Only an administrator"),
+        (viewer, "add-node", "Your role does not include this page"),
         (member, "access", "permission to list rolebindings"),
         (member, "settings", "permission to list clustersettings"),
         (member, "images", "the pods that you can see"),

@@ -119,8 +119,7 @@ def test_what_if_answers_according_to_permissions(shop, visit):
     page.get_by_label("More replicas").fill("3")
     page.keyboard.press("Enter")
     expect(page.locator(".outcome")).to_contain_text("3 pods would start, counting only objects that you can read")
-    page.get_by_label("Suppose that").select_option("drain")
-    expect(page.locator(".question")).to_contain_text("You do not have permission to list nodes")
+    expect(page.get_by_label("Suppose that").get_by_role("option")).to_have_text([re.compile("replicas|manifest")] * 2)
     assert len(shop.pods("supposed")) == 1
     shop.delete("Deployment", "supposed")
     shop.delete("Service", "supposed")
@@ -154,8 +153,8 @@ def test_added_source_shows_commit_drift_and_errors(cluster, shop, visit, tmp_pa
 
         viewer = visit("viewer", "problems").page
         viewer.get_by_role("link", name="shop/menu").click()
-        expect(viewer.get_by_role("button", name="Sync now")).to_be_disabled()
-        expect(viewer.get_by_role("button", name="Add source")).to_be_disabled()
+        expect(viewer.locator("main")).to_contain_text("k8s/menu.yaml:2: a tab")
+        expect(viewer.get_by_role("button", name=re.compile("Sync now|Add source"))).to_have_count(0)
         admin = visit("admin", "sources").page
         press(admin, "Remove")
         press(admin.get_by_role("dialog"), "Remove")

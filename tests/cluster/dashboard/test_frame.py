@@ -130,8 +130,8 @@ def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_contain_text("g nNodes")
     keyboard.press("Escape")
     links = page.get_by_role("navigation").get_by_role("link")
-    expect(links).to_have_count(12)
-    expect(links.locator("svg")).to_have_count(12)
+    expect(links).to_have_count(11)
+    expect(links.locator("svg")).to_have_count(11)
     tab.go("timeline")
     expect(links.filter(has_text="Timeline")).to_have_attribute("aria-current", "page")
 

@@ -1,12 +1,11 @@
 """Tests of the Timeline, History and Audit pages."""
 
-import re
-
 import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.dashboard.workload_pages import expect_refused
 from tests.cluster.manifests import config_map
 
 MERGE = "application/merge-patch+json"
@@ -49,9 +48,9 @@ def test_member_reverts_a_change_and_restores_a_deleted_object(shop, visit):
     assert page.locator("main img").count() == 0
 
     tab.go("timeline/-/node/w1")
-    expect(page.locator("main")).to_contain_text('cannot get resource "nodes"')
+    expect(page.locator("main")).to_contain_text("permission to get nodes")
     tab.go("audit")
-    expect(page.locator("main")).to_contain_text('cannot list resource "auditentries"')
+    expect(page.locator("main")).to_contain_text("Your role does not include this page")
 
 
 def test_a_viewer_reads_the_timeline_without_secrets_and_cannot_revert(shop, visit):
@@ -70,15 +69,14 @@ def test_a_viewer_reads_the_timeline_without_secrets_and_cannot_revert(shop, vis
     page.get_by_role("link", name="configmap history-sign").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Timeline of history-sign")
     expect(page.locator("ol.timeline > li")).to_have_count(50)
-    revert = page.get_by_role("button", name="Revert").first
-    expect(revert).to_have_attribute("title", re.compile("permission to update configmaps"))
+    expect_refused(tab, page.get_by_role("button", name="Revert"), "update configmaps")
     page.get_by_role("button", name="Show older").click()
     expect(page.locator("ol.timeline > li")).to_have_count(53)
     page.get_by_role("button", name="Warnings").click()
     expect(page.locator("ol.timeline > li")).to_have_count(1)
     tab.check_accessibility()
     tab.go("audit")
-    expect(page.locator("main")).to_contain_text('cannot list resource "auditentries"')
+    expect(page.locator("main")).to_contain_text("Your role does not include this page")
 
 
 @pytest.mark.three_masters

@@ -56,10 +56,7 @@ def test_masters_page_for_admin_viewer_and_member(cluster, shop, visit):
 
     page = visit("viewer", "masters").page
     expect(page.locator("main")).to_contain_text("Only administrators may list backups")
-    button = page.get_by_role("button", name="Back up now").first
-    expect(button).to_be_disabled()
-    button.press("Enter")
-    expect(page.get_by_role("status")).to_contain_text("You need administrator permissions")
+    expect(page.get_by_role("button", name="Back up now")).to_have_count(0)
     expect(visit("member", "masters").page.locator("main")).to_contain_text("permission to get /orchestr8/v1/status")
 
 

@@ -105,7 +105,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     expect(row(tab, "Claims", "till-data")).to_contain_text(re.compile(f"Bound.*10Mi.*node {till}till"))
     expect(row(tab, "Claims", "till-spare")).to_contain_text(re.compile('Pending.*"gold"'))
     if who == "member":
-        expect(tab.page.locator("main")).to_contain_text('cannot list resource "persistentvolumes"')
+        expect(tab.page.get_by_role("heading", name="Storage classes")).to_have_count(0)
     else:
         # The page reads the usage every 30 seconds, and a slow node may miss a read.
         expect(row(tab, "Claims", "till-data")).to_contain_text("B of 10Mi", timeout=90_000)

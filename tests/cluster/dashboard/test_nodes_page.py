@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from tests.cluster.api import NODES
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
-from tests.cluster.dashboard.workload_pages import fact
+from tests.cluster.dashboard.workload_pages import expect_refused, fact
 from tests.cluster.manifests import container, deployment, pod
 
 ON_W2 = {"nodeSelector": {"kubernetes.io/hostname": "w2"}, "terminationGracePeriodSeconds": 0}
@@ -70,18 +70,15 @@ def _check_read_only_views(shop, visit):
     tab.go("nodes/w2")
     expect(fact(tab, "Roles")).to_have_text("worker")
     for name in ("Cordon", "Drain"):
-        expect(button(tab, name)).to_have_attribute("title", re.compile("permission to patch nodes"))
-    expect(button(tab, "Edit")).to_have_attribute("title", re.compile("permission to update nodes"))
+        expect_refused(tab, button(tab, name), "patch nodes")
+    expect_refused(tab, button(tab, "Edit"), "update nodes")
     button(tab, "1 hour").click()
     expect(tab.page.get_by_role("img", name=re.compile(r"^Memory: mean .*iB, peak"))).to_be_visible()
     tab.page.get_by_text("As a table").click()
     expect(tab.page.get_by_role("table", name="Usage over time")).to_contain_text("iB")
 
     tab = visit("member", "nodes")
-    expect(tab.page.get_by_text("Cannot list nodes")).to_be_visible()
-    tab.page.get_by_role("link", name="w2").click()
-    expect(tab.page.get_by_role("table", name="Pods").get_by_role("link", name="nodes-alone")).to_be_visible()
-    expect(button(tab, "Drain")).to_have_count(0)
+    expect(tab.page.locator("main")).to_contain_text("Your role does not include this page")
 
 
 def _drain(cluster, shop, visit):

@@ -86,7 +86,7 @@ def _as_admin(cluster, tab, hook):
 
 def _as_viewer(tab):
     expect(tab.page.get_by_role("main")).to_contain_text("permission to list secrets")
-    expect(button(tab.page, "Add a webhook")).to_be_disabled()
+    expect(button(tab.page, "Add a webhook")).to_have_count(0)
 
 
 def _check_alerts_match_status(cluster, hook):

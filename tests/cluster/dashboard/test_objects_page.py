@@ -84,10 +84,10 @@ def test_secret_list_fetches_no_values_and_missing_permissions_are_shown(shop, v
         assert "listed" in texts and "c2VzYW1l" not in texts
     check_commands(tab, "objects/secrets?namespace=shop")
     tab.go("objects/nodes")
-    expect(tab.page.locator("main .notice")).to_contain_text("cannot list")
+    expect(tab.page.locator("main .notice")).to_contain_text("permission to list it")
 
     tab = visit("viewer", "objects/secrets?namespace=shop")
-    expect(tab.page.locator("main .notice")).to_contain_text("cannot list")
+    expect(tab.page.locator("main .notice")).to_contain_text("permission to list it")
     tab.go("objects/configmaps")
     expect_refused(tab, button(tab.page, "Create"), "create configmaps")
     expect_refused(tab, button(row(tab, "Objects", "kube-root-ca.crt"), "Delete"), "delete configmaps")

@@ -145,7 +145,7 @@ def test_other_kinds_have_pages_and_rollback_requires_resume(shop, visit):
     expect(row(tab, "Revisions", "current")).to_be_visible()
     expect(fact(tab, "State")).to_have_text("Stopped")
     tab.go("workloads/default/deployment/web")
-    expect(tab.page.locator("main")).to_contain_text("cannot list")
+    expect(tab.page.locator("main")).to_contain_text("permission to list deployments")
     for kind in ("Deployment", "StatefulSet", *others):
         shop.delete(kind, "paused", propagationPolicy="Background")
 

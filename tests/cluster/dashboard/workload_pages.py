@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from playwright.sync_api import expect
 
 from tests.support.cli.pages import page_of, parsed
@@ -60,10 +58,9 @@ def go_back(tab, verb, result):
 
 
 def expect_refused(tab, control, right):
-    expect(control).to_be_disabled()
-    control.click(force=True)
-    expect(tab.page.get_by_role("status")).to_contain_text(re.compile(f"permission to {right}"))
-    expect(tab.page.get_by_role("dialog")).to_have_count(0)
+    """Check that a button is absent because the user lacks a permission, and not because it is yet to be drawn."""
+    expect(tab.page.locator(f'button[data-denied*="permission to {right}"]').first).to_be_attached()
+    expect(control).to_have_count(0)
 
 
 def check_commands(tab, page):

@@ -57,7 +57,7 @@ async def test_first_page_preloads_its_modules_and_is_small():
     index = (STATIC_DIR / "index.html").read_text()
     needed = imported(STATIC_DIR / "pages/apps.js", imported(STATIC_DIR / "main.js", set()))
     assert set(re.findall(r'rel="modulepreload" href="(.*)"', index)) == needed - {"main.js"}
-    names = ("", "style.css", "forms.css", "icon.svg", *needed)
+    names = ("", "style.css", "forms.css", "frame.css", "icon.svg", *needed)
     answers = [await m1.call("GET", f"/ui/{name}", who=None, accept_encoding="gzip") for name in names]
     assert {each.status for each in answers} == {200}
     assert sum(len(each.body) for each in answers) <= FIRST_PAGE_BYTES
