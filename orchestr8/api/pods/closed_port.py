@@ -14,7 +14,9 @@ from orchestr8.util.listening_sockets import ListeningSocket
 _PORTS_MAX = 20
 _LOOPBACK = "127.0.0.1:"
 _TEXT = re.compile(
-    r"; port (\d{1,5}) is closed to other pods, and the container listens on ([\d.:, ]+|no port)"
+    # Nodes of the previous release write "is closed to".
+    r"; port (\d{1,5}) (?:refuses connections from|is closed to) other pods, "
+    r"and the container listens on ([\d.:, ]+|no port)"
     r"(?:; its image exposes ([\d, ]+))?\Z"
 )
 # Debuggers, JMX, Erlang's port mapper, the databases of an init script, metrics, and the ports that the kernel chooses.
@@ -55,7 +57,8 @@ class ClosedPort(NamedTuple):
     def __str__(self) -> str:
         sockets = ", ".join([*map(str, self.public), *(f"{_LOOPBACK}{each}" for each in self.loopback)])
         exposed = f"; its image exposes {', '.join(map(str, self.exposed))}" if self.exposed else ""
-        return f"port {self.port} is closed to other pods, and the container listens on {sockets or 'no port'}{exposed}"
+        listening = f"the container listens on {sockets or 'no port'}{exposed}"
+        return f"port {self.port} refuses connections from other pods, and {listening}"
 
     def likely_ports(self, served: Collection[int]) -> list[int]:
         """Return the open ports that may be the application's own. Earlier versions have ``served`` on some."""

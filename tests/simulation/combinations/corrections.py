@@ -35,7 +35,7 @@ async def _correct(owner: Owner, app: str, correction: Callable[[], Awaitable[No
     releases = [each for each in found if each.spec.type == RELEASE and each.spec.target.endswith(f"/{app}")]
     for each in releases:
         error, began = each.status.error, each.obj.metadata.created_seconds
-        if error and error.reason == TIMED_OUT and "is closed" in error.message and not owner.has_crashed:
+        if error and error.reason == TIMED_OUT and "refuses connections" in error.message and not owner.has_crashed:
             waiting = (other for other in releases if 0 < other.obj.metadata.created_seconds - began < 120)
             if any(not other.spec.cancel for other in waiting):
                 owner.report("needs a person: a correction has waited for a timeout", error.message)

@@ -56,7 +56,7 @@ async def test_wrong_port_fails_in_seconds_and_names_the_open_ones(tmp_path, aut
         for version, port in (("v1", 80), ("v3", 8000)):
             started = trio.current_time()
             failed = await cluster.fail(deploy(cluster, version, f"--port {port}"))
-            assert f"port {port} is closed to other pods" in failed and "deploy with --port 3000," in failed
+            assert f"port {port} refuses connections from other pods" in failed and "deploy with --port 3000," in failed
             assert "listens on 3000, 9090, 127.0.0.1:5005" in failed and trio.current_time() - started < 20
             await cluster.run(deploy(cluster, "v2", "--port 3000"))
         assert "The previous release is still running" in failed and served(cluster) == ["v2"]

@@ -10,6 +10,7 @@ import pytest
 
 from orchestr8.api.core.events import Event
 from orchestr8.api.meta import ObjectMeta, ObjectReference, OwnerReference
+from orchestr8.api.pods.closed_port import ClosedPort
 from orchestr8.api.pods.pod import (
     ContainerState,
     ContainerStateRunning,
@@ -222,3 +223,17 @@ def test_a_closed_port_gets_the_same_advice_as_in_a_release(sockets, remedy):
     message = f"Startup probe failed: refused; port 80 is closed to other pods, and the container listens on {sockets}"
     ill = placed(ContainerStatus(name="web", state=RUNNING), phase=RUNS)
     assert problem_of(ill, [noted("Unhealthy", message, "web")], NOON).remedy.startswith(remedy)
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "Readiness probe failed: dial tcp 10.1.2.3:80: Error connecting to ('10.1.2.3', 80): Connection refused",
+        'Readiness probe failed: Get "http://[fd00::1]:80/a:1/health": Connection refused',
+        f"Startup probe failed: dial tcp 10.1.2.3:80: Connection refused; {ClosedPort(80, (3000,))}",
+    ],
+)
+def test_summary_names_the_port_that_refuses_connections(message):
+    ill = placed(ContainerStatus(name="web", state=RUNNING), phase=RUNS)
+    summary = problem_of(ill, [noted("Unhealthy", message, "web")], NOON).summary
+    assert summary == "connection refused on port 80 of container web"
