@@ -66,7 +66,7 @@ class ForwardParams(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HistoryParams(msgspec.Struct, frozen=True):
-    uids: tuple[str, ...]  # of pods; an empty UID selects the node
+    uids: tuple[str, ...]  # of pods, or keys of workloads and claims; an empty UID selects the node
     points: _HistoryMinutes
     step_minutes: _HistoryMinutes
 

@@ -227,6 +227,7 @@ class _Agent:
             core.plugins.on_assignments,
             node.volume_cleanup.changed,
             node.space.changed,
+            node.claim_meter.changed,
             node.space_limiter.changed,
             lambda: node.replication.changed(confirmed=confirmed),
             node.prefetcher.changed,
@@ -320,6 +321,7 @@ class _Agent:
         start("local storage eviction", LocalStorageEviction(context.host, runtime).run, tasks)
         start("usage measurement", node.usage.run)
         start("the usage history", node.history.save_periodically)
+        start("the disk usage of claims", node.claim_meter.run)
         start("the traffic history", node.traffic.run)
         start("the request log", node.requests.run)
         start("the logs of deleted pods", node.deleted_logs.run)

@@ -26,6 +26,7 @@ from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.capacity import allocatable
+from orchestr8.worker.agent.node.claim_usage import ClaimMeter
 from orchestr8.worker.agent.node.dead_pods import DeadPodResets
 from orchestr8.worker.agent.node.disk_space import DiskReclaimer
 from orchestr8.worker.agent.node.host_checks import HostFitness
@@ -256,6 +257,7 @@ class NodeComponents:
             wait_until_unused=lambda pod: wait_until_unused(assignments, core.connection, pod),
         )
         self.history = UsageHistory(host, clock, assignments)
+        self.claim_meter = ClaimMeter(host.volumes, assignments, self.history.set_claim_bytes)
         self.traffic = TrafficHistory(host, clock, assignments)
         self.requests = RequestLog(host, clock, assignments)
         self.usage = UsageReporter(

@@ -1,23 +1,25 @@
-"""Keeps 24 hours of usage history for this node and each of its pods, and serves ``usage.history``.
+"""Keeps 24 hours of usage history for this node and each of its pods and claims, and serves ``usage.history``.
 
 Each ring buffer has one slot per minute, with that minute's mean CPU and peak memory and disk usage. A value is a
 float16 of cores or GiB, accurate to one part in two thousand, so a pod needs less than 6 KB of memory and no more than
 that on disk. The buffers are saved every few minutes and when the agent stops. They are not replicated. When a pod
 is deleted, its history is added to one buffer for all deleted pods of its workload, so that a workload's graph
-continues across rollouts.
+continues across rollouts. A claim has a buffer like that of a pod, with no CPU and its disk space as the amount.
 """
 
 from __future__ import annotations
 
+import heapq
 import math
 import struct
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.storage.claim_usage import is_claim_key
 from orchestr8.api.workloads.pod_workload import workload_key, workload_of
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
@@ -35,6 +37,7 @@ FILE = "usage-history"
 NODE = ""  # the node's key, used in place of a pod uid
 _SLOTS = limits.USAGE_HISTORY_MINUTES
 _MAX_WORKLOADS = 256  # with deleted pods
+_MAX_CLAIMS = 256
 _GIB = 1 << 30
 _FLOAT16_MAX = 65_504.0
 _UNKNOWN = struct.pack("<e", math.nan)
@@ -108,7 +111,7 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
 
 
 class UsageHistory:
-    """The ring buffers, keyed by local pod UID, or by ``workload_key`` for deleted pods."""
+    """The ring buffers, keyed by local pod UID, by ``workload_key`` for deleted pods, or by ``claim_key``."""
 
     def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
         self._host = host
@@ -116,11 +119,14 @@ class UsageHistory:
         self._assignments = assignments
         self._rings: dict[str, Ring] = {}
         self._workloads: dict[str, str] = {}  # by pod UID; a deleted pod can no longer be looked up
+        self._claim_bytes: Mapping[str, int] = {}
         self.service = RpcService(USAGE_HISTORY.streamed_by(self._serve))
 
     def add(self, report: NodeUsage, disk_bytes: int) -> None:
         """Add a report from usage.py."""
         minute, assigned = int(report.at // 60), self._assignments().pods()
+        for key, size_bytes in self._claim_bytes.items():
+            self._add(key, minute, 0, (size_bytes,))
         self._merge_deleted_pods(minute)
         self._add(NODE, minute, report.cpu_nanocores, (report.memory_bytes, disk_bytes))
         for pod in report.pods:
@@ -128,8 +134,12 @@ class UsageHistory:
                 nanocores = sum(each.cpu_nanocores for each in pod.containers)
                 self._add(pod.uid, minute, nanocores, (sum(each.memory_bytes for each in pod.containers),))
 
+    def set_claim_bytes(self, sizes: Mapping[str, int]) -> None:
+        """Set the disk space of the claims, which each report repeats. If there are too many, keep the largest."""
+        self._claim_bytes = {key: sizes[key] for key in heapq.nlargest(_MAX_CLAIMS, sizes, key=sizes.__getitem__)}
+
     def _merge_deleted_pods(self, minute: int) -> None:
-        """Move the history of deleted pods to their workloads, and drop the workloads' expired or excess buffers."""
+        """Move the history of deleted pods to their workloads, and drop expired or excess buffers."""
         assignments = self._assignments()
         pods = assignments.pods()
         for uid in [each for each in self._rings if each != NODE and each not in pods and "/" not in each]:
@@ -143,9 +153,12 @@ class UsageHistory:
             if (workload := workload_of(pod)) and not workload.startswith("Job/")
             if (namespace_uid := assignments.namespace_uid(pod.metadata.namespace))
         }
-        newest_first = sorted((key for key in self._rings if "/" in key), key=lambda key: -self._rings[key].minute)
-        for rank, key in enumerate(newest_first):
-            if rank >= _MAX_WORKLOADS or abs(minute - self._rings[key].minute) >= _SLOTS:
+        self._keep_newest([key for key in self._rings if "/" in key and not is_claim_key(key)], _MAX_WORKLOADS, minute)
+        self._keep_newest(list(filter(is_claim_key, self._rings)), _MAX_CLAIMS, minute)
+
+    def _keep_newest(self, keys: Sequence[str], limit: int, minute: int) -> None:
+        for rank, key in enumerate(sorted(keys, key=lambda key: -self._rings[key].minute)):
+            if rank >= limit or abs(minute - self._rings[key].minute) >= _SLOTS:
                 del self._rings[key]
 
     def _add(self, uid: str, minute: int, nanocores: int, amounts_bytes: Sequence[int]) -> None:

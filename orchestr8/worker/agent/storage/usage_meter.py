@@ -93,6 +93,19 @@ class UsageMeter:
             uses = await place.measure_volumes(volumes, names, disk)
             return SpaceReport(volumes=uses, trash=await place.measure_trash(volumes, disk), free_bytes=disk.free_bytes)
 
+    async def measure_allocation(self) -> tuple[dict[str, int], list[TrashSpace]]:
+        """Return the disk space of each local volume, and the trash. Raises VolumeFailed.
+
+        It enters no volume's own file system, so it can neither hang on a frozen one nor delay its unmount.
+        """
+        volumes, place = self._volumes, self._places[""]
+        async with place.lock:
+            disk, sizes = await _measure_disk(volumes, ()), {}
+            for name in sorted(await volumes.directories()):
+                image = disk.images.get(name)
+                sizes[name] = image.allocated_bytes if image else await volumes.directory_bytes(name)
+            return sizes, await place.measure_trash(volumes, disk)
+
 
 async def _measure_disk(volumes: VolumeHost, names: Collection[str]) -> _Disk:
     try:

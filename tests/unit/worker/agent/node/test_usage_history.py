@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, OwnerReference
+from orchestr8.api.storage.claim_usage import claim_key
 from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
@@ -69,6 +70,21 @@ async def test_workloads_of_deleted_pods_are_limited_and_expire(monkeypatch):
     assert set(history._rings) == {"", "p5", "n/StatefulSet/web", "n/ReplicaSet/web"}
     history.add(NodeUsage(60 * (2 + 1440), 10, 1, 1, ()), 1)
     assert set(history._rings) == {"", "p5", "n/ReplicaSet/web"}
+
+
+async def test_largest_claims_are_kept_and_displace_no_workload(monkeypatch):
+    monkeypatch.setattr(usage_history, "_MAX_WORKLOADS", 1)
+    monkeypatch.setattr(usage_history, "_MAX_CLAIMS", 2)
+    history, (a, b, c) = UsageHistory(FakeHost(), Clock(0.0), Assignments), (claim_key("n", each) for each in "abc")
+    history._rings["n/Deployment/web"] = Ring.of_columns(2)
+    for minute, sizes in enumerate(({a: 3 * GIB, b: GIB, c: 2 * GIB}, {a: 4 * GIB, b: GIB}), 1):
+        history.set_claim_bytes(sizes)
+        history.add(NodeUsage(60 * minute, 10, 1, 1, ()), 1)
+    assert set(history._rings) == {"", "n/Deployment/web", a, b}
+    assert [history._rings[each].read(1, 2, 1)[1] for each in (a, b)] == [[3 * GIB, 4 * GIB], [None, GIB]]
+    history.set_claim_bytes({})
+    history.add(NodeUsage(60 * (2 + 1440), 10, 1, 1, ()), 1)
+    assert set(history._rings) == {""}
 
 
 async def test_a_day_of_a_pod_takes_at_most_12_kb_of_memory_and_disk_together():
