@@ -14,8 +14,9 @@ from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.grants import route as grants
 from orchestr8.master.history import route as history_route
 from orchestr8.master.history import workload_revisions
+from orchestr8.master.history.application_releases import read_releases
 from orchestr8.master.history.recorder import History
-from orchestr8.master.hosts import control, images, site_traffic, usage_history
+from orchestr8.master.hosts import application_usage, control, images, site_traffic, usage_history
 from orchestr8.master.ingress import certificates_route, host_route
 from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
@@ -103,6 +104,7 @@ def route_table(
     """Return the routes that every master serves."""
     return {
         **ROUTES,
+        "app-usage": functools.partial(application_usage.answer, functools.partial(read_releases, history)),
         "audit": audit.answer,
         "history": functools.partial(history_route.answer, history, survey_trash),
         "logs": LogsRoute().answer,

@@ -78,11 +78,13 @@ def explain_application(
     """
     stopped = {each.hurts: each for each in stopped_applications(view, now, obj.metadata.namespace)}
     found = _Findings(subjects={_subject(obj)}, stopped=stopped)
+    updates: dict[str, str] = {}
     if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
         reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED, STARTING) else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
         for image in (each for each in app.status.images if each.waiting and app.updates.every_seconds):
-            found.lines.append(f"An update of {image.name} {_describe_update(view, app, image, now)}.")
+            updates[image.name] = _describe_update(view, app, image, now)
+            found.lines.append(f"An update of {image.name} {updates[image.name]}.")
     for part in (parts := [obj] if members is None else members):
         found.subjects.add(_subject(part))
         if isinstance(part, Ingress):
@@ -117,6 +119,7 @@ def explain_application(
         "text": "\n".join((state, *(f"{each.severity}: {each.text(now)}" for each in shown.values()))),
         "state": state,
         "problems": [problem_json(id_, each) for id_, each in shown.items()],
+        **({"updates": updates} if updates else {}),
     }
 
 

@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.hosts.usage_history import parse_resolution
 from orchestr8.master.ingress.traffic.gathering import gather_traffic, proxy_nodes, sites_params
 from orchestr8.master.state.node_absence import is_silent
+from orchestr8.rpc.methods.sites import SitesParams
 from orchestr8.store.view import View
 
 _TIMEOUT_SECONDS = 15.0
@@ -56,30 +57,41 @@ async def answer(rollout_times: RolloutTimes, deps: FeatureDeps, call: Call) -> 
     def is_wanted(site: CountedSite) -> bool:
         return not wanted or any(f"{each.kind}/{each.metadata.name}" == wanted for each in workloads(site))
 
-    # A node that no longer runs a proxy may still have history.
-    nodes, proxies = {each.metadata.name for each in view.list(Node) if not is_silent(each)}, proxy_nodes(view)
-    gathered = await gather_traffic(deps.sessions, nodes, params, _TIMEOUT_SECONDS, is_wanted)
-    if gathered.is_too_large:
-        problem = f"the sites with {points} points each exceed the limit of {limits.USAGE_HISTORY_POINTS}"
-        raise LimitExceeded(f"{problem}: use a longer step, fewer minutes or one namespace")
+    sites, missing = await read_sites(deps, params, is_wanted)
     items, period = [], {"start": 60 * params.start_minute, "stepSeconds": 60 * step}
-    for site, rows in sorted(gathered.sites.items()):
+    for site, rows in sorted(sites.items()):
         await trio.lowlevel.checkpoint()
         deploys = sorted([time for each in workloads(site) for time in await rollout_times(each, now)])
         shown = [time for time in deploys if time.timestamp() >= period["start"]]
         items.append({**site_item(site, rows, points), **period, "deploys": shown})
+    return json_response({"items": items, "missing": missing})
+
+
+async def read_sites(
+    deps: FeatureDeps, params: SitesParams, is_wanted: Callable[[CountedSite], bool]
+) -> tuple[dict[CountedSite, dict[int, list[int]]], list[str]]:
+    """Return each site's rows of counts, and why the share of any proxy is missing. Raises LimitExceeded."""
+    view = deps.store.view()
+    # A node that no longer runs a proxy may still have history.
+    nodes, proxies = {each.metadata.name for each in view.list(Node) if not is_silent(each)}, proxy_nodes(view)
+    gathered = await gather_traffic(deps.sessions, nodes, params, _TIMEOUT_SECONDS, is_wanted)
+    if gathered.is_too_large:
+        problem = f"the sites with {params.points} points each exceed the limit of {limits.USAGE_HISTORY_POINTS}"
+        raise LimitExceeded(f"{problem}: use a longer step, fewer minutes or one namespace")
     missing = {node: f"node {node} is not responding" for node in proxies - nodes} | gathered.missing
-    return json_response({"items": items, "missing": [missing[node] for node in sorted(missing) if node in proxies]})
+    return gathered.sites, [missing[node] for node in sorted(missing) if node in proxies]
 
 
 def site_item(site: CountedSite, rows: Mapping[int, list[int]], points: int) -> dict[str, Any]:
+    names = {"namespace": site.namespace, "host": site.host, "services": site.service_names}
+    return names | traffic_series(rows, points)
+
+
+def traffic_series(rows: Mapping[int, list[int]], points: int) -> dict[str, Any]:
     """Return a series of each figure, and its value for the whole period."""
     idle = _figures(_NO_REQUESTS)
     figures = [_figures(rows[point]) if point in rows else idle for point in range(points)]
     return {
-        "namespace": site.namespace,
-        "host": site.host,
-        "services": site.service_names,
         "total": _figures(add_rows(rows.values())),
         **{name: [each[name] for each in figures] for name in idle},
     }
