@@ -1,6 +1,7 @@
 // Shows a timeline, newest first, with a diff and a revert button for each change.
 
 import { action, announce, api, dialog, empty, fill, h, href, kindOf, notice, now, quote, status } from "../lib/ui.js";
+import { inDashboardWords } from "./past/advice.js";
 
 const PAGE_ENTRIES = 50;
 const MAX_ENTRIES = 500; // limit for an open page; older entries can be loaded again
@@ -191,7 +192,10 @@ async function showDiff(entry) {
 /** Previews the writes that undo this entry and all later changes, and applies exactly those on confirmation. */
 async function revert(entry, refresh) {
   const choice = { before: entry.revision };
-  const [plan, { diffView }] = await Promise.all([api.get(historyPath("revert", entry, choice)), import("./diff.js")]);
+  const planned = api.get(historyPath("revert", entry, choice)).catch((error) => {
+    throw Object.assign(error, { message: inDashboardWords(error.message) });
+  });
+  const [plan, { diffView }] = await Promise.all([planned, import("./diff.js")]);
   if (plan.rewindTo) {
     const { restoreApplication } = await import("./past/buttons.js");
     return restoreApplication(entry.namespace, entry.name, plan.rewindTo);
@@ -217,7 +221,7 @@ async function revert(entry, refresh) {
     title: isGone ? `Restore ${nameOf(entry)}` : `Revert ${nameOf(entry)} to before revision ${entry.revision}`,
     body: [
       problemsOf(plan.steps).map((problem) => notice("bad", problem)),
-      plan.notes.map((note) => notice("warn", note)),
+      plan.notes.map((note) => notice("warn", inDashboardWords(note))),
       plan.steps.length === 1 ? differenceOf(plan.steps[0]) : h("div", plan.steps.map(folded)),
     ],
     submit: isGone ? "Restore" : "Revert",
@@ -228,5 +232,5 @@ async function revert(entry, refresh) {
 }
 
 function problemsOf(steps) {
-  return steps.filter((step) => step.problem).map((step) => `${nameOf(step)}: ${step.problem}`);
+  return steps.filter((step) => step.problem).map((step) => `${nameOf(step)}: ${inDashboardWords(step.problem)}`);
 }

@@ -98,7 +98,7 @@ def test_application_goes_back_beside_a_neighbour_that_writes_and_shares_a_part(
         write_post()
         button(dialog, "Cancel").click()
         expect(dialog).to_contain_text("cancelled")
-        page.keyboard.press("Escape")
+        button(dialog, "Close").click()
         here.patch("Pod", pod, {"metadata": {"finalizers": None}})
         background = page.get_by_role("region", name="Operations in the background")
         expect(background).to_contain_text("The rewind of shop was cancelled.", timeout=180_000)
@@ -147,6 +147,18 @@ def test_application_goes_back_beside_a_neighbour_that_writes_and_shares_a_part(
         assert _only_pod(here, "blog") == blog
 
 
+def test_refusal_names_the_dashboards_own_way_on(cluster, visit):
+    with space(cluster.api, "plain") as here:
+        run = _command_line(cluster, here)
+        run(f"deploy --name notes --port 8080 --volume /data --storage-class local --image {WEB}")
+        run(f"deploy --name notes --image {WEB2}")
+        tab = visit("admin", "apps/plain/notes?tab=timeline")
+        button(row(tab, "Timeline", "deployment/notes: web:2"), "Rewind to before").click()
+        dialog = tab.page.get_by_role("dialog")
+        expect(dialog).to_contain_text("To go back without the data, use Roll back and choose only the version.")
+        expect(dialog).not_to_contain_text("orchestr8")
+
+
 def test_deleted_application_returns_with_its_deleted_claim(cluster, visit):
     with space(cluster.api, "attic") as here:
 
@@ -189,7 +201,7 @@ def test_deleted_application_returns_with_its_deleted_claim(cluster, visit):
         gone(here, "PersistentVolumeClaim", "notes-data", seconds=120)
         until("the data is in the trash", Databases(cluster, here).trash, holds=lambda it: "notes-data" in it)
         run(f"{DEPLOY} --name notes --image {WEB} --deleted-data ignore")
-        restore_claim("To restore the deleted data: orchestr8 volume restore notes-data -n attic --from ")
+        restore_claim("in the Trash on the Storage page, or run orchestr8 volume restore notes-data -n attic --from ")
 
 
 def test_files_older_than_the_database_are_named_and_the_database_is_restored_alone(cluster, visit, people, garage):

@@ -52,7 +52,7 @@ def go_back(tab, verb, result):
     for consent in dialog.get_by_label("Set these writes aside").all():
         consent.check()
     button(dialog, verb).click()
-    expect(button(dialog, "Close")).to_be_visible(timeout=240_000)
+    expect(button(dialog, "Cancel")).to_have_count(0, timeout=240_000)
     expect(dialog.locator(".notice").first).to_have_text(result)
     return dialog
 

@@ -4,6 +4,7 @@ import { modal } from "../../lib/dialog.js";
 import { announce, bytes, command, field, fill, h, notice } from "../../lib/ui.js";
 import { muted } from "../object_parts.js";
 import { cancelOperation, operationAddress, startAndFollow } from "../operation_stream.js";
+import { inDashboardWords } from "./advice.js";
 import { commandFor, parametersOf, readPlan, rewindPath, rewinds } from "./request.js";
 import { planView, refusalView, resultView, warningsView } from "./views.js";
 
@@ -129,7 +130,7 @@ class RewindDialog {
     const sendCancel = () =>
       cancelOperation(operation).catch((error) => {
         isCancelled = false;
-        announce(`The ${noun} could not be cancelled: ${error.message}`, "bad");
+        announce(`The ${noun} could not be cancelled: ${inDashboardWords(error.message)}`, "bad");
       });
     const cancel = () => {
       if (isCancelled) return;
@@ -146,8 +147,8 @@ class RewindDialog {
     [this.plan, this.isRunning] = [null, true];
     fill(this.controls);
     fill(this.shared);
-    const hide = this.closeButton("Continue in the background");
-    fill(this.buttons, button("Cancel", cancel), hide);
+    const hide = this.closeButton("Close");
+    fill(this.buttons, muted("It continues if you close this dialog."), button("Cancel", cancel), hide);
     report("starting");
     hide.focus();
     const body = { ...parametersOf(request), token: plan.token };
@@ -164,7 +165,11 @@ class RewindDialog {
   /** @param {ApiObject} last */
   showFailure({ error, hint = "" }, isCancelled, warnings) {
     const headline = `The ${WORDS[this.verb].noun} of ${this.target.name} ${isCancelled ? "was cancelled" : "did not succeed"}.`;
-    const details = [h("p", error.message), hint && h("p", `Next: ${hint}`), warningsView(warnings)];
+    const details = [
+      h("p", inDashboardWords(error.message)),
+      hint && h("p", `Next: ${inDashboardWords(hint)}`),
+      warningsView(warnings),
+    ];
     this.show(isCancelled ? "warn" : "bad", headline, details);
     fill(this.buttons, this.closeButton("Close"));
   }

@@ -3,6 +3,7 @@
 import { duration, facts, h, notice } from "../../lib/ui.js";
 import { diffView } from "../diff.js";
 import { TIME } from "../volume_actions.js";
+import { inDashboardWords } from "./advice.js";
 
 const AGREEMENT_SECONDS = 2; // as in master/storage/recovery/instants.py
 
@@ -16,12 +17,11 @@ const list = (items) =>
   );
 const partName = ({ claim, database }) => (database ? `database ${database}` : `claim ${claim}`);
 
-/** The dialog has a checkbox in place of the option. */
-const withoutOption = (text) => sentence(text.replace(/\. To take it back too, add --include \S*[^\s.]/g, ""));
+const explain = (text) => sentence(inDashboardWords(text));
 
-export const warningsView = (warnings) => [...new Set(warnings)].map((each) => notice("warn", each));
+export const warningsView = (warnings) => [...new Set(warnings)].map((each) => notice("warn", inDashboardWords(each)));
 
-export const refusalView = (message) => notice("bad", withoutOption(message));
+export const refusalView = (message) => notice("bad", explain(message));
 
 /** `goTo(time)` is called if the user prefers the moment at which all data agrees. */
 export function planView(plan, goTo) {
@@ -40,7 +40,7 @@ export function planView(plan, goTo) {
     plan.change && data.length > 0 && h("p", `The data returns to the restore point from before ${plan.change}.`),
     list(data.map(describeData)) || h("p", "No data changes."),
     disagreement(plan, goTo),
-    plan.remarks.map((each) => h("p", withoutOption(each))),
+    plan.remarks.map((each) => h("p", explain(each))),
     restarted.length > 0 &&
       h("p", `Requests are held for up to a minute while these restart: ${restarted.join(", ")}.`),
     pausedBranch(plan),
@@ -64,7 +64,7 @@ export const resultView = (plan, goTo) => [
     ...plan.data.map((part) => [sentence(partName(part)).slice(0, -1), `as of ${format(part.at)}`]),
   ]),
   disagreement(plan, goTo),
-  plan.remarks.map((each) => h("p", withoutOption(each))),
+  plan.remarks.map((each) => h("p", explain(each))),
   pausedBranch(plan),
 ];
 
