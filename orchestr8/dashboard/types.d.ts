@@ -39,6 +39,19 @@ interface TableOptions {
   compact?: boolean;
 }
 
+/** One graph. `headline` and `words` summarize the values, and `hasBars` suits counts. */
+interface GraphSeries {
+  title: string;
+  values: (number | null)[];
+  format(value: number | null): string;
+  headline: string;
+  words: string;
+  /** The top of the scale, unless a value exceeds it. */
+  capacity?: number | null;
+  tone?: string;
+  hasBars?: boolean;
+}
+
 /** The pods whose logs are shown. Without `pod`, `workload` and `selector`, it is the whole namespace. */
 interface LogTarget {
   namespace: string;

@@ -8,11 +8,12 @@ const RETRY_MS = 2_000;
 /**
  * Calls `onEvent(event)` with each object from the server, and with three events of its own: {type: "begin"} when a stream
  * starts from scratch, {type: "broken"} while reconnecting, and {type: "end", error} when the log is over.
+ * `parts` has the namespace, and then "requests" for the log of the proxies.
  */
-export async function followLogs(namespace, query, onEvent, signal) {
+export async function followLogs(parts, query, onEvent, signal) {
   const address = (changes) => {
     const given = Object.entries({ ...query, ...changes, resourceVersion: "0" }).filter(([, value]) => value);
-    return `/orchestr8/v1/logs/namespaces/${encodeURIComponent(namespace)}?${new URLSearchParams(given)}`;
+    return `/orchestr8/v1/logs/namespaces/${parts.map(encodeURIComponent).join("/")}?${new URLSearchParams(given)}`;
   };
   while (!signal.aborted) {
     const seen = await readSocket(address({ follow: "true", stay: "true" }), onEvent, signal);

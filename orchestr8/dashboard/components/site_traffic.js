@@ -17,7 +17,7 @@ function perMinute(count) {
   return count === null || count === undefined ? "unknown" : `${COUNT.format(count)}/min`;
 }
 
-function latency(seconds) {
+export function latency(seconds) {
   if (seconds === null || seconds === undefined) return "unknown";
   return seconds >= 1 ? `${COUNT.format(seconds)} s` : `${Number((1000 * seconds).toPrecision(2))} ms`;
 }

@@ -1,17 +1,13 @@
 // Draws the resource usage of a node or pod over time: sparklines for lists, and graphs with a table alternative.
 // A null value means unknown. It leaves a gap and is never drawn as zero.
 
-import { api, bytes, empty, fill, h, isPaused, svg } from "../lib/ui.js";
+import { api, bytes, empty, fill, h, isPaused } from "../lib/ui.js";
+import { asTable, graph, known, mean, picture, rangeButtons, sum, TABLE_ROWS, timeFormat } from "./graph.js";
 
 const REFRESH_MS = 20_000;
-const RANGES = { 60: "1 hour", 360: "6 hours", 1440: "24 hours" };
-const TABLE_ROWS = 12;
 const DAY_MINUTES = 1440;
 const MAX_POINTS = 30_000; // per request, across all pods of a workload
 const POD_SERIES = { cpuCores: null, memoryBytes: null };
-const HEIGHT = 100;
-const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
-const DAY_AND_CLOCK = new Intl.DateTimeFormat("en-GB", { weekday: "short", hour: "2-digit", minute: "2-digit" });
 export const SERIES = {
   cpuCores: { title: "CPU", format: cores },
   memoryBytes: { title: "Memory", format: bytes },
@@ -78,7 +74,7 @@ function sumUsage(items) {
 /**
  * Returns a self-refreshing graph for each series in `capacities`. `read` resolves to one item of the usage API.
  * `kinds` describes the series.
- * @param {Record<string, {title: string, format: Function, isCount?: boolean}>} kinds
+ * @param {Record<string, {title: string, format: GraphSeries["format"], isCount?: boolean}>} kinds
  */
 export function usageGraphs(read, capacities, signal, kinds = SERIES) {
   const graphs = h("div", { class: "graphs" }, empty("Loading…"));
@@ -86,15 +82,7 @@ export function usageGraphs(read, capacities, signal, kinds = SERIES) {
   const why = h("span", { class: "muted" });
   let minutes = DAY_MINUTES;
   let item;
-  const buttons = Object.entries(RANGES).map(([value, text]) => {
-    const onclick = () => {
-      minutes = Number(value);
-      draw();
-    };
-    return h("button", { type: "button", value, onclick }, text);
-  });
   const draw = () => {
-    for (const button of buttons) button.ariaPressed = String(Number(button.value) === minutes);
     if (!item) return;
     // If there is less data than the selected range, it still fills the width, and the axis shows where it starts.
     const all = item[Object.keys(capacities)[0]] ?? [];
@@ -105,16 +93,16 @@ export function usageGraphs(read, capacities, signal, kinds = SERIES) {
       values: item[name]?.slice(-count) ?? [],
       capacity: capacities[name],
     }));
-    const timeOf = (index) =>
-      (count > 720 ? DAY_AND_CLOCK : CLOCK).format(1000 * (item.start + 60 * (all.length - count + index)));
+    const timeOf = (index) => timeFormat(count).format(1000 * (item.start + 60 * (all.length - count + index)));
     const marks = (item.marks ?? [])
       .map((time) => ((Date.parse(time) / 1000 - item.start) / 60 - (all.length - count)) / count)
-      .filter((share) => share > 0 && share <= 1);
+      .filter((share) => share > 0 && share <= 1)
+      .map((share) => ({ share }));
     fill(
       graphs,
-      shown.map((series) => graph(series, timeOf, marks)),
+      shown.map((series) => graph({ ...series, ...describe(series) }, timeOf, marks)),
     );
-    fill(numbers, asTable(shown, count, timeOf));
+    fill(numbers, asTable(shown, timeOf));
     fill(
       why,
       item.unknown ? `Unknown: ${item.unknown}` : [item.note, marks.length > 0 && " Dashed lines mark rollouts."],
@@ -128,100 +116,20 @@ export function usageGraphs(read, capacities, signal, kinds = SERIES) {
     }
     setTimeout(refresh, REFRESH_MS);
   };
-  draw();
   refresh(true);
-  const ranges = h("div", { class: "row", role: "group", "aria-label": "Time range" }, buttons, why);
+  const choose = (chosen) => {
+    minutes = chosen;
+    draw();
+  };
+  const ranges = h("div", { class: "row" }, rangeButtons(minutes, choose), why);
   return h("div", { class: "stack" }, ranges, graphs, h("details", h("summary", "As a table"), numbers));
 }
 
-function graph({ title, format, values, capacity, isCount = false }, timeOf, marks) {
+function describe({ format, values, isCount = false }) {
   const measured = known(values);
-  const peak = Math.max(0, ...measured);
-  const top = Math.max(capacity ?? 1.25 * peak, peak);
-  // The current minute may have no sample yet, and its count is incomplete.
-  const latest = isCount ? (values.at(-2) ?? values.at(-1)) : (values.at(-1) ?? values.at(-2));
-  const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "no data";
-  const readout = h("span", { class: "muted" }, words);
-  const cursor = h("span", { class: "cursor", hidden: true });
-  const onpointermove = ({ clientX }) => {
-    const { left, width } = plot.getBoundingClientRect();
-    const share = Math.min(1, Math.max(0, (clientX - left) / width));
-    const index = Math.min(values.length - 1, Math.floor(share * values.length));
-    [cursor.hidden, cursor.style.left] = [false, `${100 * share}%`];
-    if (values.length) fill(readout, `${timeOf(index)}: ${format(values[index])}`);
+  return {
+    // The current minute may have no sample yet, and its count is incomplete.
+    headline: format(isCount ? (values.at(-2) ?? values.at(-1)) : (values.at(-1) ?? values.at(-2))),
+    words: measured.length ? `mean ${format(mean(measured))}, peak ${format(Math.max(...measured))}` : "no data",
   };
-  const onpointerleave = () => {
-    cursor.hidden = true;
-    fill(readout, words);
-  };
-  const image = picture(values, top, { role: "img", "aria-label": `${title}: ${words}` });
-  const lines = marks.map((share) => h("span", { class: "mark", style: { left: `${100 * share}%` } }));
-  const plot = h("div", { class: "plot", onpointermove, onpointerleave }, image, lines, cursor);
-  const ticks = [0, 0.5, 1].map((share) =>
-    h("span", values.length ? timeOf(Math.round(share * (values.length - 1))) : ""),
-  );
-  const head = h("figcaption", h("span", title), h("strong", format(latest)), readout);
-  const scale = h("div", { class: "axis", "aria-hidden": "true" }, top ? format(top) : "");
-  return h("figure", { class: "graph" }, head, scale, plot, h("div", { class: "axis", "aria-hidden": "true" }, ticks));
-}
-
-function picture(values, top, attributes) {
-  /** @type {[x: number, y: number][][]} */
-  const runs = [[]]; // runs of consecutive known values
-  for (const [x, value] of values.entries()) {
-    if (value === null) runs.push([]);
-    else runs[runs.length - 1].push([x, HEIGHT * (1 - value / (top || 1))]);
-  }
-  const drawn = runs.filter((run) => run.length);
-  // A run spans from the start of its first interval to the end of its last, so that a single value is visible.
-  const edges = (run) => [[run[0][0] - 0.5, run[0][1]], ...run, [run.at(-1)[0] + 0.5, run.at(-1)[1]]];
-  const points = (run) =>
-    edges(run)
-      .map(([x, y]) => `${x} ${y.toFixed(1)}`)
-      .join("L");
-  return svg(
-    "svg",
-    { viewBox: `-0.5 0 ${Math.max(1, values.length)} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes },
-    svg("path", {
-      class: "area",
-      d: drawn.map((run) => `M${run[0][0] - 0.5} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join(""),
-    }),
-    svg("path", { class: "line", d: drawn.map((run) => `M${points(run)}`).join("") }),
-  );
-}
-
-function asTable(shown, minutes, timeOf) {
-  const size = minutes / TABLE_ROWS;
-  const cell = ({ values, format }, from) => {
-    const measured = known(values.slice(from, from + size));
-    return h("td", measured.length ? `${format(mean(measured))} / ${format(Math.max(...measured))}` : "unknown");
-  };
-  const starts = Array.from(
-    { length: shown[0].values.length ? TABLE_ROWS : 0 },
-    (_, row) => minutes - size * (row + 1),
-  );
-  const head = h(
-    "tr",
-    ["From", ...shown.map(({ title }) => `${title}, mean / peak`)].map((title) => h("th", { scope: "col" }, title)),
-  );
-  const rows = starts.map((from) =>
-    h(
-      "tr",
-      h("td", timeOf(from)),
-      shown.map((series) => cell(series, from)),
-    ),
-  );
-  return h("table", { class: "numbers", "aria-label": "Usage over time" }, h("thead", head), h("tbody", rows));
-}
-
-function known(values) {
-  return values.filter((value) => value !== null);
-}
-
-function sum(values) {
-  return values.reduce((total, value) => total + value, 0);
-}
-
-function mean(values) {
-  return sum(values) / values.length;
 }

@@ -4,6 +4,8 @@ import { failure, fill, h, path } from "../../lib/ui.js";
 import { ROLLING_KINDS } from "../workload_state.js";
 import { APPLICATION } from "./summary.js";
 
+const NAMED_WORKLOADS_MAX = 6;
+
 export const referenceOf = ({ kind, metadata }) => `${kind.toLowerCase()}/${metadata.name}`;
 
 export class LiveApplication {
@@ -12,6 +14,7 @@ export class LiveApplication {
   /** @type {ApiObject} */
   status = {};
   exists = false;
+  createdAt = "";
   lists = new Map();
   drawers = [];
 
@@ -23,21 +26,39 @@ export class LiveApplication {
   /** @param {Page} page */
   async follow(page) {
     const { namespace, name } = this.metadata;
-    const followKind = (kind) => {
-      const keep = (items) => {
-        this.lists.set(kind, items);
-        this.draw();
-      };
-      return page.live(path(kind, namespace), keep, { optional: true });
-    };
+    let following;
     const keep = (object) => {
       [this.exists, this.spec, this.status] = [Boolean(object), object?.spec ?? {}, object?.status ?? {}];
+      this.createdAt = object?.metadata.creationTimestamp ?? "";
+      following = this.followWorkloads(page);
       this.draw();
     };
-    await Promise.all([
-      page.liveObject(APPLICATION, namespace, name, keep),
-      ...[...ROLLING_KINDS, "CronJob", "Job"].map(followKind),
-    ]);
+    await page.liveObject(APPLICATION, namespace, name, keep);
+    await following;
+  }
+
+  /**
+   * Follows each workload by its name, because the namespace may have hundreds of others. A browser can only watch a
+   * limited number of lists, so a large project follows whole kinds.
+   * @param {Page} page
+   */
+  followWorkloads(page) {
+    const references = [...(this.status.workloads ?? []), ...this.databaseReferences];
+    const follow = (reference) => {
+      const [kind, name] = reference.split("/");
+      if (this.lists.has(reference) || this.lists.has(kind)) return null;
+      const isNamed = Math.max(references.length, this.lists.size) <= NAMED_WORKLOADS_MAX;
+      const key = isNamed ? reference : kind;
+      const query = isNamed ? `?${new URLSearchParams({ fieldSelector: `metadata.name=${name}` })}` : "";
+      const keep = (items, error) => {
+        this.lists.set(key, items);
+        if (error && error.status !== 403) this.lists.delete(key); // the next change of the Application retries
+        this.draw();
+      };
+      this.lists.set(key, []);
+      return page.live(path(kind, this.metadata.namespace) + query, keep, { optional: true });
+    };
+    return Promise.all(references.map(follow));
   }
 
   /** The main workload comes first. */
@@ -52,8 +73,12 @@ export class LiveApplication {
     );
   }
 
+  get databaseReferences() {
+    return (this.status.databases ?? []).map((name) => `deployment/${name}`);
+  }
+
   get databases() {
-    return this.find((this.status.databases ?? []).map((name) => `deployment/${name}`));
+    return this.find(this.databaseReferences);
   }
 
   find(references) {

@@ -1,14 +1,18 @@
-// The Overview tab of an application.
+// The Overview tab of an application: its health, what its data risks, its graphs, its previews and its workloads.
 
-import { bytes, facts, h, objectLink, section, status, table } from "../../lib/ui.js";
+import { bytes, facts, h, href, objectLink, section, table } from "../../lib/ui.js";
 import { diskBytes, diskUse, followVolumes } from "../disk_use.js";
-import { imagesColumn, lines, nameColumns, stateColumn, textColumn } from "../object_parts.js";
+import { imagesColumn, muted, nameColumns, stateColumn, textColumn } from "../object_parts.js";
 import { versionOf } from "../revision_list.js";
 import { restartButton, scaleButton } from "../workload_actions.js";
 import { runCommandButton } from "../workload_command.js";
 import { ROLLING_KINDS, SCALABLE_KINDS, workloadState } from "../workload_state.js";
+import { applicationGraphs } from "./graphs.js";
+import { healthView } from "./health.js";
+import { previewsCard } from "./previews.js";
 import { readRevisions, releaseLine } from "./releases.js";
-import { atRiskOf, healthOf, lastBackupOf, notBackedUp, urlLink } from "./summary.js";
+import { atRiskOf, lastBackupOf, notBackedUp, urlLink } from "./summary.js";
+import { waitingUpdates } from "./updates.js";
 
 export function overviewTab(app, page) {
   const volumesOf = followVolumes(page, app.metadata.namespace, () => app.draw());
@@ -33,32 +37,54 @@ export function overviewTab(app, page) {
     ],
   });
   app.watch(() => list.show(app.workloads));
-  const summary = app.view(
-    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf), volumesOf(app)?.map(diskUseKey)],
-    async () => summaryOf(app, await readRevisions(app), volumesOf(app)),
+  const health = app.view(
+    () => [app.status.health, app.status.reason, app.status.message, app.status.remedy, app.status.since],
+    () => healthView(app),
   );
-  return [section("Status", summary), section("Workloads", list)];
+  const release = app.view(
+    () => [app.spec, app.status, app.versionedWorkloads.map(versionOf)],
+    async () => releaseFacts(app, await readRevisions(app)),
+  );
+  const data = app.view(
+    () => [app.status, volumesOf(app)?.map(diskUseKey)],
+    () => dataFacts(app, volumesOf(app)),
+  );
+  const state = h("section", { class: "card", "aria-label": "Status" }, health, release);
+  return [
+    h("div", { class: "overview" }, state, section("Data", data)),
+    waitingUpdates(app, page),
+    applicationGraphs(app, page),
+    previewsCard(app, page),
+    section("Workloads", list),
+  ];
 }
 
 const diskUseKey = (volume) => bytes(diskBytes([volume]));
 
-function summaryOf(app, revisions, volumes) {
-  const { message, remedy, urls = [], version, currentRelease, lastGoodRelease } = app.status;
-  const { tone, word } = healthOf(app);
+function releaseFacts(app, revisions) {
+  const { urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
   return facts([
-    ["Health", h("div", { class: "row" }, status(tone, word), message)],
-    ["Next", remedy && h("code", remedy)],
-    ["URL", lines(urls.map(urlLink))],
+    ["URL", urls.length ? h("div", { class: "row urls" }, urls.map(urlLink)) : muted("none")],
     ["Version", version && h("span", { class: "mono" }, version)],
     ["Source", sourceOf(app)],
     ["Release command", app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
     ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
     ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
-    ["Disk", volumes?.length > 0 && diskUse(volumes)],
-    ["Last backup", lastBackupOf(app)],
-    ["At risk", atRiskOf(app)],
+  ]);
+}
+
+function dataFacts(app, volumes) {
+  const { namespace, name } = app.metadata;
+  const { claims = [], unprotected = [], atRisk } = app.status;
+  if (!claims.length && !unprotected.length)
+    return h("p", { class: "muted" }, `${name} has no volume and no database, so the cluster keeps no data for it.`);
+  const backups = h("a", { href: href("apps", namespace, name, { tab: "backups" }) }, "Show the backups");
+  return facts([
+    ["At risk", atRisk && [atRiskOf(app), muted(" would be lost with its nodes now")]],
+    ["Last backup", h("div", { class: "row" }, h("span", lastBackupOf(app)), backups)],
     notBackedUp(app),
+    ["Disk", volumes?.length > 0 && diskUse(volumes)],
   ]);
 }
 
