@@ -37,6 +37,7 @@ MODULES = (
     "orchestr8.master.storage.snapshots.jobs",
     "orchestr8.master.storage.transfer.pending_restores",
     "orchestr8.master.storage.trash.earlier_data",
+    "orchestr8.master.whatif.releases",
 )
 _PROJECT_FILE = Path(__file__).parents[2] / "pyproject.toml"
 

@@ -108,6 +108,7 @@ class TrialFindings:
     awaited_volumes: set[str] = field(default_factory=set)
     unavailable_volumes: int = 0
     blocked_drains: int = 0
+    branch_releases: int = 0
     notes: list[str] = field(default_factory=list)
     limit: str = ""
 
@@ -165,6 +166,7 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
         ("node", "could not be drained"): findings.blocked_drains,
     }
     counts = {("pod", words): fates[fate] for fate, words in _FATES.items()} | harms
+    counts["application", "would be released again from git"] = findings.branch_releases
     parts = [f"{n} {noun}{'s' * (n > 1)} {words}" for (noun, words), n in counts.items() if n]
     are_pods_harmed = any(each.fate in ("waits", "stays") or (each.fate == "ends" and each.reason) for each in pods)
     notes = list(findings.notes)

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api import kinds
+from orchestr8.api import application, kinds
 from orchestr8.api.apply.last_applied import KUBECTL
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.patch import MERGE_PATCH
@@ -229,6 +229,10 @@ async def apply(
                 written = await client.request("PUT", target, with_server_part(document, live))
             else:
                 written = await client.apply(target, document, KUBECTL, force=True)
+            if (target.kind.api_version, manifest.kind) == (application.API_VERSION, application.KIND):
+                from orchestr8.master.whatif.releases import release_edit  # see optional_features.py
+
+                await release_edit(trial, place, manifest.name, caller, findings)
         except Orchestr8Error as error:
             result, reason = "refused", error.message
         else:
