@@ -32,7 +32,7 @@ Examples:
 @click.argument("what", nargs=-1, metavar="[KIND[/NAME]]", shell_complete=complete_names())
 @click.option("--user", "by", metavar="NAME", help="Show only requests from this user.")
 @click.option("--name", metavar="NAME", help="Show only requests for objects with this name, of any kind.")
-@click.option("--verb", metavar="VERB", help="Show only this verb: create, update, patch, delete, get, purge.")
+@click.option("--verb", metavar="VERB", help="Show only this verb: create, update, patch, delete, get, connect, purge.")
 @click.option("--failed", is_flag=True, help="Show only failed and denied requests.")
 @click.option("--since", metavar="TIME", help="Show only requests newer than this, such as 30m, 2h or 7d.")
 @click.option("--limit", type=click.IntRange(1), default=100, show_default=True, help="Maximum number of entries.")
@@ -51,7 +51,10 @@ def audit(
 
     The logs record every change and every read of a Secret. Use -n to search one namespace.
     """
-    if what:
+    kind, _, name = "/".join(what).partition("/")
+    if kind in ("database", "databases"):  # not a kind of the API
+        query |= {"resource": kind, "name": name or query["name"]}
+    elif what:
         item, *others = cluster.items(what)
         if others:
             raise BadRequest("specify one kind or one object")

@@ -1,8 +1,8 @@
 // The Audit page: the requests recorded by all masters, newest first.
 
-import { action, announce, api, field, fill, h, href, notice, quote, status, table } from "../lib/ui.js";
+import { action, announce, api, field, fill, h, href, notice, quote, shortUserName, status, table } from "../lib/ui.js";
 
-const VERBS = ["create", "update", "patch", "delete", "get", "revert", "impersonate"];
+const VERBS = ["create", "update", "patch", "delete", "get", "connect", "revert", "impersonate"];
 const PAGE_ENTRIES = 50;
 const REFRESH_SECONDS = 5;
 
@@ -12,7 +12,7 @@ const COLUMNS = [
     cell: ({ time }) => h("time", { datetime: time }, timeText(time)),
     sort: ({ time }) => Date.parse(time),
   },
-  { title: "User", cell: ({ user, by }) => (by ? `${by} as ${user}` : user) },
+  { title: "User", cell: ({ user, by }) => [by, user].filter(Boolean).map(shortUserName).join(" as ") },
   { title: "Verb", cell: ({ verb, dryRun }) => [verb, dryRun && [" ", h("span", { class: "badge" }, "dry run")]] },
   { title: "Object", cell: objectOf },
   {
@@ -105,7 +105,7 @@ function resultOf(code) {
 function objectOf({ resource, namespace, name, path, code }) {
   if (!resource) return h("span", { class: "mono" }, path);
   const [kind] = resource.split("/");
-  const hasHistory = name && code < 400 && !["backups", "masters", "users", "volumes"].includes(kind);
+  const hasHistory = name && code < 400 && !["backups", "databases", "masters", "users", "volumes"].includes(kind);
   const scope = kind === "namespaces" ? "" : namespace;
   const full = [scope, name].filter(Boolean).join("/");
   return [

@@ -13,6 +13,8 @@ from orchestr8.master.apiserver.routes import PROXY, ResourceTarget
 
 _READING = ("GET", "HEAD")
 _CONNECTING = ("attach", "exec", "portforward")  # may start as a GET, but can modify state
+# They change nothing themselves. The API requests that they make are recorded under their own objects.
+_INDIRECT = (f"{OWN_API}edit", f"{OWN_API}whatif")
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete", "GET": "get", "HEAD": "get"}
 _MAX_NAME_CHARS = 256  # a name can be as long as a header
 _SMALL_BODY_BYTES = 1_024
@@ -61,9 +63,8 @@ class _Action(msgspec.Struct, frozen=True):
 def is_recorded(request: Request, target: ResourceTarget | None) -> bool:
     """Return whether the request must be logged."""
     if target is None:
-        return (
-            request.method not in _READING or _is_denied_impersonation(request) or _own_api_action(request) is not None
-        )
+        may_write = request.method not in _READING and request.path not in _INDIRECT
+        return may_write or _is_denied_impersonation(request) or _own_api_action(request) is not None
     if not target.kind.stored:
         return False  # a review only answers a query, whatever its method
     return request.method not in _READING or target.subresource in _CONNECTING or target.kind.kind == "Secret"
@@ -116,7 +117,7 @@ def _action(request: Request, target: ResourceTarget | None) -> _Action:
             return _Action("impersonate", "users", name=request.headers.get(_IMPERSONATED, ""))
         return _own_api_action(request) or _Action(verb)
     resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
-    return _Action(verb, resource, target.namespace, target.name)
+    return _Action("connect" if target.subresource in _CONNECTING else verb, resource, target.namespace, target.name)
 
 
 def _own_api_action(request: Request) -> _Action | None:
@@ -126,9 +127,11 @@ def _own_api_action(request: Request) -> _Action | None:
     match request.path.removeprefix(OWN_API).rstrip("/").split("/"):
         case ["volumes", namespace, claim, verb]:
             return _Action(verb, "volumes", namespace, claim)
+        case ["databases", namespace, name, verb] if request.method not in _READING:
+            return _Action(verb, "databases", namespace, name)
         case ["history", endpoint]:
             resource, namespace, name = map(request.query.text, ("resource", "namespace", "name"))
-            resource, is_revert = _resource_name(resource), (endpoint, request.method) == ("revert", "POST")
+            resource, is_revert = recorded_resource(resource), (endpoint, request.method) == ("revert", "POST")
             if is_revert or endpoint == "object" or resource == "secrets":
                 return _Action("revert" if is_revert else "get", f"{resource}/history", namespace, name)
         case ["backups", name]:
@@ -138,11 +141,11 @@ def _own_api_action(request: Request) -> _Action | None:
     return None
 
 
-def _resource_name(text: str) -> str:
-    """Return the name that searches use for a built-in kind. The history also accepts the singular, in any case."""
+def recorded_resource(text: str) -> str:
+    """Return the name under which a built-in kind is recorded, given its plural, singular or short name in any case."""
     name, _, group = text.lower().partition(".")
     for kind in kinds.KINDS:
-        if name in (kind.plural, kind.kind.lower()) and group in ("", kind.group):
+        if name in (kind.plural, kind.kind.lower(), *kind.short_names) and group in ("", kind.group):
             return f"{kind.plural}.{kind.group}" if kind.group else kind.plural
     return text[:_MAX_NAME_CHARS]
 

@@ -19,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
-from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.apiserver.audit import AuditEntry, recorded_resource
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import ThreadPool
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
@@ -32,6 +32,11 @@ from orchestr8.store.view import View
 
 _TIMEOUT_SECONDS = 10.0
 _CHUNK_BYTES = 256 * limits.KIB
+_TOKEN_USERS = "system:serviceaccount:orchestr8-users:"  # the dashboard shows its users without this prefix
+_OWN_RESOURCES = {
+    **dict.fromkeys(("app", "apps", "application", "applications"), "applications"),
+    **dict.fromkeys(("database", "databases"), "databases"),
+}
 _SEARCHES = ThreadPool(1)
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 _entries = msgspec.json.Decoder(AuditEntry)
@@ -51,17 +56,33 @@ class AuditFilter(msgspec.Struct, frozen=True, kw_only=True):
     limit: Annotated[int, msgspec.Meta(ge=1, le=1_000)] = 100
 
     def accepts(self, entry: AuditEntry) -> bool:
-        resource = entry.resource.partition("/")[0]
+        resource, users = entry.resource.partition("/")[0], (entry.user, entry.by)
+        # A release of an application or a database writes the Deployment with the same name.
+        is_release = self.name != "" and self.resource in _OWN_RESOURCES and resource == "deployments.apps"
         return (
-            self.user in ("", entry.user, entry.by)
+            self.user in ("", *users, *(each.removeprefix(_TOKEN_USERS) for each in users))
             and self.verb in ("", entry.verb)
-            and self.resource in ("", entry.resource, resource, resource.partition(".")[0])
+            and (is_release or self.resource in ("", entry.resource, resource, resource.partition(".")[0]))
             and self.namespace in ("", entry.namespace)
             and self.name in ("", entry.name)
             and (not self.failed or entry.code >= 400)
             and (self.since is None or entry.time >= self.since)
             and (self.before is None or entry.time < self.before)
         )
+
+
+def _with_recorded_names(criteria: AuditFilter) -> AuditFilter:
+    """Accept the names that the other pages and commands show: a kind in any form, and NAMESPACE/NAME."""
+    kind, slash, subresource = criteria.resource.strip().partition("/")
+    resource = _OWN_RESOURCES.get(kind.lower()) or recorded_resource(kind)
+    namespace, _, name = criteria.name.strip().rpartition("/")
+    return msgspec.structs.replace(
+        criteria,
+        user=criteria.user.strip(),
+        resource=resource + slash + subresource,
+        namespace=namespace or criteria.namespace,
+        name=name,
+    )
 
 
 def _without_earlier_namespaces(criteria: AuditFilter, view: View) -> AuditFilter:
@@ -96,7 +117,8 @@ def search(directory: Path, criteria: AuditFilter, at_most_bytes: int = limits.A
     """Search this master's log files. Blocks, and may raise OSError."""
     found: dict[str, AuditEntry] = {}  # keyed by id: rotation during the search can show a file twice
     lost = searched_bytes = 0
-    texts = (criteria.user, criteria.verb, criteria.resource, criteria.namespace, criteria.name)
+    resource = "" if criteria.resource in _OWN_RESOURCES else criteria.resource
+    texts = (criteria.user, criteria.verb, resource, criteria.namespace, criteria.name)
     needle = msgspec.json.encode(max(texts, key=len))[1:-1]  # lines without this text are skipped without decoding
     for chunk in _read_chunks_backwards(directory):
         lines = chunk.splitlines()
@@ -159,6 +181,7 @@ class AuditSearch:
             )
         except msgspec.ValidationError as error:
             raise BadRequest(f"invalid query: {error}") from error
+        criteria = _with_recorded_names(criteria)
         call.require(Attributes("list", GROUP, "auditentries", namespace=criteria.namespace))
         if not call.may(Attributes("list", GROUP, "auditentries")):
             criteria = _without_earlier_namespaces(criteria, deps.store.view())

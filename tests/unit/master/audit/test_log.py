@@ -43,6 +43,7 @@ async def api() -> Api:
         (ADMIN, "GET", MAPS, None, None),
         (ADMIN, "PUT", f"{PROXY}/a", None, ("update", "pods/proxy", "none:80", 404)),
         (ADMIN, "GET", f"{PROXY}/a", None, None),
+        (STRANGER, "GET", f"{PODS}/none/exec", None, ("connect", "pods/exec", "none", 403)),
         (None, "DELETE", f"{MAPS}/c", None, None),
     ],
 )
@@ -72,6 +73,8 @@ async def test_writes_and_secret_reads_are_logged_without_their_content(
         ("GET", "backups/latest", ("get", "backups", "", "latest")),
         ("POST", "backups/latest/restore", ("restore", "backups", "", "latest")),
         ("POST", "masters/m2/remove", ("remove", "masters", "", "m2")),
+        ("POST", "edit", None),
+        ("POST", "whatif", None),
         ("GET", "volumes", None),
         ("GET", "status", None),
     ],

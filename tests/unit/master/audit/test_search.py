@@ -90,13 +90,39 @@ async def test_search_merges_all_masters_and_reports_unavailable_ones(ask):
     assert [each["id"] for each in chosen["entries"]] == ["45", "15"]
 
 
+@pytest.mark.parametrize(
+    ("query", "count"),
+    [
+        *(({"resource": each}, 30) for each in ("deployment", "Deployment", "deploy", "deploy/scale", "Secret")),
+        *(({"resource": each, "name": "web"}, 30) for each in ("app", "Application", "database")),
+        ({"resource": "database"}, 0),
+        ({"resource": "configmap"}, 0),
+        ({"name": "default/web"}, 20),
+    ],
+)
+async def test_search_accepts_the_names_of_the_other_pages(ask, query, count):
+    assert len((await ask(**query)).value["entries"]) == count
+
+
+def test_token_user_is_found_without_its_prefix():
+    def is_found(user):
+        return AuditFilter(user="ed").accepts(msgspec.structs.replace(entry(1), user=user))
+
+    assert is_found("system:serviceaccount:orchestr8-users:ed") and not is_found("system:serviceaccount:shop:ed")
+
+
 async def test_search_requires_permission_and_rejects_invalid_filters(ask):
     role = {"rules": [{"apiGroups": ["orchestr8.io"], "resources": ["auditentries"], "verbs": ["list"]}]}
     await ask.api.request(
         "POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": "a"}, **role}
     )
     await ask.api.grant("bob", "a", "other")
-    for who, query in ((VIEWER, {}), (BOB, {}), (BOB, {"namespace": "default"})):
+    for who, query in (
+        (VIEWER, {}),
+        (BOB, {}),
+        (BOB, {"namespace": "default"}),
+        (BOB, {"namespace": "other", "name": "default/web"}),
+    ):
         assert (await ask(who, **query)).status == 403
     assert {each["namespace"] for each in (await ask(BOB, namespace="other")).value["entries"]} == {"other"}
     for name, text in (("limit", "1001"), ("limit", "0"), ("before", "yesterday"), ("since", "2026-01-01T00:00:00")):

@@ -52,4 +52,4 @@ async def test_requests_for_secrets_are_audited(autojump_clock):
         for is_impersonated in (False, True)
         for verb in ("get", "patch")
     ]
-    assert len(entries) == len(found) + 2  # the what-if requests themselves
+    assert entries == found
