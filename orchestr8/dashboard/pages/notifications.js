@@ -1,6 +1,6 @@
 // The Notifications page: lists, adds, tests and removes notification channels.
 
-import { action, age, api, dialog, field, fill, h, notice, quote, status, table } from "../lib/ui.js";
+import { action, age, api, dialog, field, fieldError, fill, h, notice, quote, status, table } from "../lib/ui.js";
 
 const PATH = "/orchestr8/v1/notifications";
 const CLUSTER_NAMESPACE = "kube-system";
@@ -27,6 +27,7 @@ export default async function (page) {
   async function test(channel) {
     fill(outcome);
     const { master, error, note } = await api.post(`${pathOf(channel)}/test`, {});
+    await refresh();
     if (error) fill(outcome, notice("bad", `Master ${master} could not send to ${channel.name}: ${error}.`));
     else if (note) fill(outcome, notice("idle", note));
     return !error;
@@ -34,6 +35,16 @@ export default async function (page) {
 
   const nameOf = (each) =>
     ([namespace, CLUSTER_NAMESPACE].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
+  const logsButton = (channel) => {
+    const need = secrets("update", channel.namespace, channel.name);
+    const logs = `${pathOf(channel)}/logs`;
+    if (channel.logsAs) return action("Omit log lines", { need, run: () => api.delete(logs).then(refresh) });
+    return action("Include log lines", {
+      need,
+      confirm: `Alerts about crashes will send the last log lines to ${channel.name}. Logs can contain private data, and are read with your permissions.`,
+      run: () => api.post(logs, {}).then(refresh),
+    });
+  };
   const buttons = (channel) =>
     h(
       "div",
@@ -43,6 +54,7 @@ export default async function (page) {
         run: () => test(channel),
         done: `Test message sent to ${channel.name}.`,
       }),
+      !channel.heartbeat && channel.state !== "Unusable" && logsButton(channel),
       action("Remove", {
         need: secrets("delete", channel.namespace, channel.name),
         confirm: `${channel.name} will no longer receive alerts.`,
@@ -92,7 +104,10 @@ export default async function (page) {
 
   async function add(form) {
     const { name, ...keys } = Object.fromEntries(new FormData(form));
-    await api.post(pathOf({ namespace: target, name }), keys);
+    await api.post(pathOf({ namespace: target, name }), keys).catch((error) => {
+      if (error.body?.reason !== "AlreadyExists") throw error;
+      throw fieldError("name", `A channel or another Secret is already named ${name}. Choose another name.`);
+    });
     await refresh();
   }
 
@@ -111,9 +126,7 @@ function lastSent({ sentAt, heartbeat, state }) {
 
 function scope(namespace) {
   const what = namespace === CLUSTER_NAMESPACE ? "the whole cluster" : `the namespace ${namespace}`;
-  const logs = "To include log lines in alerts about crashes, run ";
-  const on = `orchestr8 notify logs NAME${namespace === CLUSTER_NAMESPACE ? "" : ` -n ${quote(namespace)}`}`;
-  return h("p", { class: "muted" }, `The channel will receive alerts for ${what}. `, logs, h("code", on), ".");
+  return h("p", { class: "muted" }, `The channel will receive alerts for ${what}.`);
 }
 
 function input(name, more) {

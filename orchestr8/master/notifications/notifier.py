@@ -144,6 +144,7 @@ class Notifier:
                     if is_persistent
                     else NotificationRecord()
                 )
+                last_record = msgspec.structs.replace(last_record, retrying="")  # those attempts have ended
                 progress[channel.uid] = _ChannelState(channel, channel.settings, last_record)
         for uid, old in before.items():
             if progress.get(uid) is not old and old.sending is not None:
@@ -189,12 +190,13 @@ class Notifier:
                 except Unavailable as error:
                     failure = ChannelFailure(failure.since if failure else self._deps.clock.now(), error.message)
                     get_logger().warning("notification failed", channel=state.channel.typed, reason=error.message)
+                    state.record = msgspec.structs.replace(state.record, retrying=error.message)
                 else:
                     state.record = decide.after_delivery(state.record, notice, self._deps.clock.now())
                     state.send_at = trio.current_time() + _BETWEEN_MESSAGES_SECONDS
                     break
             else:
-                state.record = msgspec.structs.replace(state.record, failure=failure)
+                state.record = msgspec.structs.replace(state.record, failure=failure, retrying="")
                 state.send_at = trio.current_time() + _WHILE_FAILING_SECONDS
             if leadership is not None:  # save now, because a new leader resends anything that is not recorded
                 await self._save(leadership, [state])

@@ -22,6 +22,7 @@ from orchestr8.store.command import Key, Put
 from orchestr8.store.view import View
 
 _FIELD = "record.json"
+_TEST_FIELD = "test.json"  # separate, because any master writes it, while only the leader writes the record
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 
 
@@ -44,10 +45,18 @@ class ChannelFailure(msgspec.Struct, frozen=True):
     error: str
 
 
+class ChannelTest(msgspec.Struct, frozen=True):
+    """The latest test message. ``error`` is "" if it was delivered."""
+
+    at: _Time
+    error: str
+
+
 class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The problems that were reported to a channel as ``open``, and when recent ones were ``closed``, by ID.
 
     Of a heartbeat channel, ``sent_at`` is when the latest series of calls began, and ``paused`` is why it has ended.
+    ``retrying`` is the error of an alert that has attempts left. After the last one it becomes the ``failure``.
     """
 
     open: dict[str, ReportedProblem] = {}
@@ -55,6 +64,7 @@ class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="came
     sent_at: _Time | None = None
     failure: ChannelFailure | None = None
     paused: str = ""
+    retrying: str = ""
 
 
 def key_of(channel: Channel) -> Key:
@@ -89,9 +99,19 @@ def _records(view: View) -> dict[Key, NotificationRecord]:
     return records
 
 
-def put(view: View, channel: Channel, record: NotificationRecord, uid: str, now: dt.datetime) -> Put:
+def read_test(view: View, channel: Channel) -> ChannelTest | None:
+    key = key_of(channel)
+    if (config_map := view.get(ConfigMap, key.namespace, key.name)) is not None:
+        with contextlib.suppress(msgspec.MsgspecError):
+            return msgspec.json.decode(config_map.data.get(_TEST_FIELD, ""), type=ChannelTest)
+    return None
+
+
+def put(view: View, channel: Channel, record: NotificationRecord | ChannelTest, uid: str, now: dt.datetime) -> Put:
     key = key_of(channel)
     before = view.get(ConfigMap, key.namespace, key.name)
     new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=now.replace(microsecond=0))
-    data = {"channel": f"{channel.namespace}/{channel.name}", _FIELD: msgspec.json.encode(record).decode()}
+    field = _TEST_FIELD if isinstance(record, ChannelTest) else _FIELD
+    data = {**(before.data if before is not None else {}), "channel": f"{channel.namespace}/{channel.name}"}
+    data[field] = msgspec.json.encode(record).decode()
     return Put(key, codec.encode(ConfigMap(metadata=before.metadata if before is not None else new, data=data)))

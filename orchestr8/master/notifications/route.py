@@ -13,10 +13,11 @@ from collections import Counter
 from typing import Any
 
 import msgspec
+import trio
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.validation import syntax
-from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
+from orchestr8.errors import BadRequest, Cause, Invalid, NotFound, Orchestr8Error, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -36,7 +37,10 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.formats import JSON, TEXT
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.responses import describe_unconfirmed
+from orchestr8.store.command import ABSENT, Compare, Txn
 from orchestr8.util.addresses import parse_address
+
+_RECORD_SECONDS = 2
 
 
 class NotificationRoute:
@@ -65,7 +69,7 @@ class NotificationRoute:
     async def _add(self, deps: ApiDeps, call: Call, namespace: str, name: str) -> AnyResponse:
         call.require(Attributes("create", "", "secrets", namespace=namespace))
         if why := syntax.subdomain(name):
-            raise BadRequest(f"name: {why}")
+            raise Invalid(f"name: {why}", (Cause("name", why),))
         texts = {key: text for key, text in call.request.json(dict[str, str]).items() if text}
         settings = parse_settings(namespace, {key: text.encode() for key, text in texts.items()})
         if settings.is_heartbeat and namespace == CLUSTER_NAMESPACE:
@@ -96,6 +100,13 @@ class NotificationRoute:
             error = failure.message
         finally:
             self._testing.remove(channel.namespace)
+        # Tests also run without a quorum or with a full store, and their result is then only returned.
+        with trio.move_on_after(_RECORD_SECONDS), contextlib.suppress(Orchestr8Error):
+            test, view = record.ChannelTest(deps.clock.now(), error), deps.store.view()
+            write = record.put(view, channel, test, deps.names.uid(), test.at)
+            stored = view.stored(*write.key)
+            unchanged = Compare(write.key, stored.revision if stored else ABSENT)
+            await deps.store.propose(Txn(deps.names.uid(), (unchanged,), (write,)))
         return json_response({"master": self._notifier.me, "error": error, "note": note})
 
 
@@ -124,6 +135,11 @@ async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
 
 def _describe_channel(deps: ApiDeps, channel: Channel) -> dict[str, Any]:
     settings, state = channel.settings, record.read(deps.store.view(), channel)
+    test = None if settings is None or settings.is_heartbeat else record.read_test(deps.store.view(), channel)
+    if test is not None and state.sent_at is not None and test.at < state.sent_at:
+        test = None  # a later alert says more
+    error = state.failure.error if state.failure else state.retrying or (test.error if test else "")
+    sent_at = test.at if test and not test.error else state.sent_at
     reader, why_stopped = crash_logs.find_log_reader(deps, channel)
     described = {
         "namespace": channel.namespace,
@@ -131,14 +147,14 @@ def _describe_channel(deps: ApiDeps, channel: Channel) -> dict[str, Any]:
         "state": "Unusable"
         if settings is None
         else "Failing"
-        if state.failure
+        if error
         else "Paused"
         if state.paused
         else "Working"
-        if state.sent_at
+        if sent_at
         else "Idle",
-        "error": channel.unusable or (state.failure.error if state.failure else state.paused),
-        "sentAt": state.sent_at,
+        "error": channel.unusable or error or state.paused,
+        "sentAt": sent_at,
         "heartbeat": settings is not None and settings.is_heartbeat,
         "logsAs": reader.user if reader else "",
         "logsError": why_stopped and f"{why_stopped}: run `orchestr8 notify logs {channel.typed}`",

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import ExitStack
 
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE
 from tests.cluster.manifests import pod
-from tests.support.notifications.receivers import Webhook
+from tests.support.notifications.receivers import LOGIN, Mailbox, Webhook, server_tls
 
 CLIENT_ADDRESS = "10.77.0.1"
 AFFECTED_POD = "pod shop/notifications-waits"
@@ -54,6 +55,27 @@ def test_channels_are_added_tested_and_notified_of_problems(cluster, shop, visit
     assert json.loads(cluster.cli("notify", "list", "-o", "json")) == {"channels": []}
 
 
+def test_email_channel_delivers_over_tls_and_shows_the_result_of_its_test(cluster, visit, tmp_path):
+    tab, (tls, authority) = visit("admin", "notifications"), server_tls(tmp_path, CLIENT_ADDRESS)
+    dialog, box = tab.page.get_by_role("dialog"), Mailbox(CLIENT_ADDRESS)
+    with ExitStack() as stack:
+        stack.callback(cluster.cli, "notify", "remove", "post", check=False)
+        cluster.inside(stack.enter_context, box.serving(auth_required=True, tls_context=tls))
+        button(tab.page, "Add email").click()
+        dialog.get_by_text("The server has a private CA").click()
+        fields = {"Name": "post", "Server": f"smtp://{CLIENT_ADDRESS}:{box.port}", "CA certificate": authority}
+        fields |= {"Recipients": "ops@example.org", "Sender": "cluster@example.org"}
+        for label, text in (fields | {"Username": LOGIN["username"], "Password": LOGIN["password"]}).items():
+            dialog.get_by_label(label, exact=True).fill(text)
+        button(dialog, "Add").click()
+        row = tab.page.get_by_role("row").filter(has_text="ops@example.org")
+        button(row, "Send a test").click()
+        expect(tab.page.get_by_text("Test message sent to post.")).to_be_visible()
+        expect(row.locator(".status")).to_have_text("Working")
+        envelope, is_encrypted, is_authenticated = box.got[0]
+        assert (envelope.rcpt_tos, is_encrypted, is_authenticated) == (["ops@example.org"], True, True)
+
+
 def _as_member(cluster, tab, hook):
     expect(tab.page.get_by_text("No notification channels in shop yet.")).to_be_visible()
     add(tab, "Add a webhook", Name="team", URL=f"http://{cluster.workers[0].ip}/team")
@@ -65,6 +87,13 @@ def _as_member(cluster, tab, hook):
     button(tab.page, "Send a test").click()
     expect(tab.page.get_by_text("Test message sent to team.")).to_be_visible()
     assert [path for path, body in hook.got if body["test"]] == ["/team"]
+    button(tab.page, "Include log lines").click()
+    button(dialog, "Include log lines").click()
+    expect(button(tab.page, "Omit log lines")).to_be_visible()
+    (channel,) = json.loads(cluster.cli("notify", "list", "-n", "shop", "-o", "json"))["channels"]
+    assert channel["logsAs"] == "member"
+    button(tab.page, "Omit log lines").click()
+    expect(button(tab.page, "Include log lines")).to_be_visible()
 
 
 def _as_admin(cluster, tab, hook):
@@ -77,6 +106,7 @@ def _as_admin(cluster, tab, hook):
     expect(
         tab.page.get_by_text("could not send to mail: the server is unreachable: connection refused")
     ).to_be_visible()
+    expect(row.locator(".status")).to_have_text("Failing")
     expect(tab.page.get_by_role("row").filter(has_text="shop/team")).to_contain_text(f"webhook at {hook.place}")
     tab.check_accessibility()
     button(row, "Remove").click()

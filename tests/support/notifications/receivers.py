@@ -20,11 +20,11 @@ from tests.support.ports import free_port
 LOGIN = {"username": "cluster", "password": " s3cret "}
 
 
-def server_tls(directory: Path) -> tuple[ssl.SSLContext, str]:
-    """Return the context of a server at 127.0.0.1, and its CA in PEM."""
+def server_tls(directory: Path, address: str = "127.0.0.1") -> tuple[ssl.SSLContext, str]:
+    """Return the context of a server at ``address``, and its CA in PEM."""
     now, key = dt.datetime.now(dt.UTC), ca.new_key()
     authority = ca.create(now)
-    chain = certificates.issue(authority, key.public_key(), certificates.master("mail", ["127.0.0.1"]), now)
+    chain = certificates.issue(authority, key.public_key(), certificates.master("mail", [address]), now)
     (directory / "server.pem").write_bytes(chain + ca.key_to_pem(key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(directory / "server.pem")
@@ -72,8 +72,8 @@ class _Hook(BaseHTTPRequestHandler):
 class Mailbox:
     """An SMTP server for example.org. ``got`` lists (envelope, used TLS, authenticated)."""
 
-    def __init__(self) -> None:
-        self.port = free_port()
+    def __init__(self, address: str = "127.0.0.1") -> None:
+        self.address, self.port = address, free_port()
         self.got = []
 
     async def handle_RCPT(self, _server, _session, envelope, address, _options):
@@ -93,7 +93,7 @@ class Mailbox:
                 success=[login.login.decode(), login.password.decode()] == [*LOGIN.values()], handled=False
             )
 
-        controller = Controller(self, "127.0.0.1", self.port, server_hostname="mail", authenticator=check, **options)
+        controller = Controller(self, self.address, self.port, server_hostname="mail", authenticator=check, **options)
         controller.ready_timeout = 60  # the default of 5 s includes starting a thread and a TLS handshake
         controller.start()
         try:

@@ -152,6 +152,34 @@ async def test_channel_is_reported_after_five_failures_and_later_catches_up(auto
         assert leader.outside.story("/all") == [["+pod default/a"], ["+secret default/own"], ["-secret default/own"]]
 
 
+async def test_state_follows_the_latest_attempt_or_test(autojump_clock):
+    async def state():
+        (channel,) = (await leader.api.request("GET", PATH))["channels"]
+        return channel["state"], channel["error"]
+
+    async def state_after_test():
+        await leader.api.request("POST", f"{PATH}/kube-system/all/test")
+        await trio.sleep(MINUTE)  # the leader must not overwrite the result
+        return await state()
+
+    failing = "Failing", "the server responded with status 500"
+    async with leading() as leader:
+        await leader.add("all")
+        assert await state() == ("Idle", "")
+        assert await state_after_test() == ("Working", "")
+        leader.outside.refused.add("/all")
+        await leader.having(1, "node w1")
+        assert await state() == failing and not list(state_problems(leader.api.store.view(), NOW))
+        leader.outside.refused.clear()
+        await trio.sleep(2 * MINUTE)
+        assert await state() == ("Working", "")
+        leader.outside.refused.add("/all")
+        assert await state_after_test() == failing
+        leader.outside.refused.clear()
+        await leader.having(5)
+        assert await state() == ("Working", "")
+
+
 async def test_slow_receivers_and_exceptions_do_not_block_other_channels(
     autojump_clock, monkeypatch, unexpected_errors
 ):
