@@ -127,7 +127,7 @@ function drawConnection({ name, tone, text, master, revision }) {
 function drawLostContact(state, master) {
   const problem = {
     reconnecting: "is not responding",
-    stale: "has sent no current data",
+    stale: "is slow or not responding",
     "no quorum": "has no quorum",
   }[state];
   const warning = `${master ? `Master ${master}` : "The master"} ${problem}. This page shows the last known state, which may no longer be true.`;

@@ -1,9 +1,11 @@
 // Grants and revokes roles by writing RoleBindings and ClusterRoleBindings.
 
-import { api, field, fill, h, may, notice, path } from "../lib/ui.js";
+import { api, field, fieldError, fill, h, may, notice, path } from "../lib/ui.js";
 import { select } from "./inputs.js";
 
 const RBAC = "rbac.authorization.k8s.io";
+// A namespace's editors can act as its ServiceAccounts, so users must not share a namespace with applications.
+export const USERS_NAMESPACE = "orchestr8-users";
 export const DEVELOPER_ROLE = "orchestr8:developer";
 const EDITING_ROLES = ["edit", DEVELOPER_ROLE, "admin"];
 const COMMON_ROLES = {
@@ -24,7 +26,8 @@ export const LEVEL_NOTE =
 export const isBuiltIn = ({ metadata }) => Boolean(metadata.labels?.["kubernetes.io/bootstrapping"]);
 
 /**
- * Resolves to the `fields` that choose a role and its scope, and to `grant(subject, query)`, which binds it.
+ * Resolves to the `fields` that choose a role and its scope, to `grant(subject, query)`, which binds it, and to
+ * `isGranted(subject)`.
  * @param {Page} page
  */
 export async function roleChooser(page) {
@@ -40,25 +43,51 @@ export async function roleChooser(page) {
   const role = select(Object.entries(COMMON_ROLES).map(([name, about]) => [name, `${name} (${about})`]));
   const options = custom.map((name) => h("option", { value: name }, name));
   if (custom.length) role.append(h("optgroup", { label: "Custom roles" }, options));
-  const namespaces = [...new Set([page.namespace || "default", ...page.namespaces])];
+  const candidates = [...new Set([page.namespace || "default", ...page.namespaces])];
+  const allowed = await Promise.all(
+    candidates.map((namespace) => may({ verb: "create", kind: "RoleBinding", namespace })),
+  );
+  const namespaces = candidates.filter((name, index) => allowed[index] && name !== USERS_NAMESPACE);
   const scope = select([
     ...namespaces.map((name) => [name, `Namespace ${name}`]),
     ...(isClusterWide ? [["", "Whole cluster"]] : []),
   ]);
   const warning = h("div");
+  let isWidened = false;
   const explain = () => {
     const isEditing = EDITING_ROLES.includes(role.value);
     const isRoot = role.value === "cluster-admin" || (isEditing && !scope.value);
     fill(warning, isRoot ? notice("warn", ROOT_WARNING) : isEditing && h("p", { class: "muted" }, LEVEL_NOTE));
   };
-  role.onchange = explain;
+  role.onchange = () => {
+    // In a namespace the role would not be full control. No other role may inherit the wide scope unnoticed.
+    if (isClusterWide && role.value === "cluster-admin")
+      [scope.value, isWidened] = ["", isWidened || scope.value !== ""];
+    else if (isWidened) [scope.selectedIndex, isWidened] = [0, false];
+    explain();
+  };
   scope.onchange = explain;
   const grant = (subject, query = "") => bindRole(role.value, scope.value, subject, query);
-  return { fields: [field("Role", role), field("Scope", scope), warning], grant };
+  const isGranted = (subject) => isBound(role.value, scope.value, subject);
+  return { isGranted, fields: [field("Role", role), field("Scope", scope), warning], grant };
+}
+
+async function isBound(role, namespace, subject) {
+  const kind = namespace ? "RoleBinding" : "ClusterRoleBinding";
+  if (!(await may({ verb: "list", kind, namespace }))) return false;
+  const isSame = (binding) => (each) =>
+    each.kind === subject.kind && subjectName(each, binding) === subjectName(subject, binding);
+  const { items } = await api.latest(path(kind, namespace));
+  return items.some(
+    (each) => each.roleRef.kind === "ClusterRole" && each.roleRef.name === role && each.subjects?.some(isSame(each)),
+  );
 }
 
 /** Binds a ClusterRole in a namespace, or everywhere, and resolves to what the masters have to say about it. */
 export async function bindRole(role, namespace, subject, query = "") {
+  if (namespace === USERS_NAMESPACE) {
+    throw fieldError("namespace", "A role in this namespace could act as every token user. Choose another namespace.");
+  }
   const binding = {
     metadata: { generateName: `${role}-${subject.name}-`.toLowerCase().replace(/[^a-z0-9]+/g, "-") },
     roleRef: { apiGroup: RBAC, kind: "ClusterRole", name: role },

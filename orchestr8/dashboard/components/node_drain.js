@@ -191,7 +191,12 @@ export async function maintenanceView(signal) {
   const setting = found.window
     ? [h("p", `${found.window} ${found.timeZone} (${found.state})`), command("orchestr8 cluster maintenance show")]
     : [
-        h("p", "The window is off, so no host is rebooted automatically. To set it:"),
+        h(
+          "p",
+          "The window is off, so no host is rebooted automatically. An administrator can set it under ",
+          h("a", { href: href("settings") }, "Settings"),
+          ", or with:",
+        ),
         command("orchestr8 cluster maintenance set 'Sun 03:00-05:00' --timezone UTC"),
       ];
   return section(

@@ -1,12 +1,10 @@
 // Manages users who log in with a token. Each user is a ServiceAccount.
 
-import { action, api, dialog, field, h, path, table } from "../lib/ui.js";
-import { bindRole, DEVELOPER_ROLE, LEVEL_NOTE, revoke, roleChooser, subjectName } from "./grants.js";
+import { action, api, dialog, field, fieldError, h, path, table } from "../lib/ui.js";
+import { bindRole, DEVELOPER_ROLE, LEVEL_NOTE, revoke, roleChooser, subjectName, USERS_NAMESPACE } from "./grants.js";
 import { select, textArea, textInput } from "./inputs.js";
 import { ageColumn, textColumn } from "./object_parts.js";
 
-// A namespace's editors can act as its ServiceAccounts, so users must not share a namespace with applications.
-export const USERS_NAMESPACE = "orchestr8-users";
 const ACCOUNTS = { kind: "ServiceAccount", namespace: USERS_NAMESPACE };
 const CREATE_TOKEN = { verb: "create", ...ACCOUNTS, subresource: "token" };
 const DAY_SECONDS = 86_400;
@@ -39,7 +37,13 @@ export const addDeveloperButton = (page) =>
 /** Has the same result as `roleChooser`, for a developer. */
 function namespaceChooser(page) {
   const title = "Lower-case letters, digits and hyphens.";
-  const input = textInput({ required: true, pattern: "[a-z0-9]([a-z0-9\\-]*[a-z0-9])?", title, value: page.namespace });
+  const input = textInput({
+    name: "namespace",
+    required: true,
+    pattern: "[a-z0-9]([a-z0-9\\-]*[a-z0-9])?",
+    title,
+    value: page.namespace,
+  });
   const about =
     "A developer can deploy, rehearse, read logs and rewind, but cannot read your git logins or purge data.";
   return {
@@ -69,19 +73,22 @@ export function userTable(viewer) {
 
 async function addUser(page, title, { fields, grant }) {
   const hint = "Lower-case letters, digits, dots and hyphens.";
-  const input = textInput({ required: true, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?", title: hint });
+  const input = textInput({ name: "name", required: true, pattern: "[a-z0-9]([a-z0-9.\\-]*[a-z0-9])?", title: hint });
   const lifetime = lifetimeSelect();
   let notes = [];
   const run = async () => {
     const name = input.value;
-    if (name === "default") throw new Error("The name default is reserved. Choose another name.");
+    if (name === "default") throw fieldError("name", "The name default is reserved. Choose another name.");
+    if (/[.-]\.|\.-/.test(name)) throw fieldError("name", "A dot must be between letters or digits.");
     await grant({ ...ACCOUNTS, name }, "?dryRun=All");
     if (!page.namespaces.includes(USERS_NAMESPACE)) {
       await api.post(path("Namespace"), { metadata: { name: USERS_NAMESPACE } }).catch((error) => {
         if (error.status !== 409) throw error;
       });
     }
-    await api.post(accountPath(), { metadata: { name } });
+    await api.post(accountPath(), { metadata: { name } }).catch((error) => {
+      throw error.status === 409 ? fieldError("name", `The user ${name} already exists. Choose another name.`) : error;
+    });
     notes = await grant({ ...ACCOUNTS, name });
   };
   const body = [field("Name", input, hint), fields, field("Token lifetime", lifetime)];

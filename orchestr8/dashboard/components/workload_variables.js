@@ -1,6 +1,6 @@
 // Shows a workload's environment variables. A Secret is fetched only when the user asks for its value.
 
-import { api, facts, fill, h, objectLink, path } from "../lib/ui.js";
+import { api, facts, fill, h, isKnownToBeAllowed, objectLink, path } from "../lib/ui.js";
 import { muted } from "./object_parts.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
@@ -28,7 +28,8 @@ export function variableList(workload) {
 
 function reference(namespace, secret, configMap) {
   const [kind, { name, key }] = secret ? ["Secret", secret] : ["ConfigMap", configMap];
-  return muted([`from ${kind} `, objectLink(kind, namespace, name), key ? ` (key ${key})` : " (all keys)"]);
+  const link = isKnownToBeAllowed({ verb: "get", kind, namespace, name }) ? objectLink(kind, namespace, name) : name;
+  return muted([`from ${kind} `, link, key ? ` (key ${key})` : " (all keys)"]);
 }
 
 function secretValue(namespace, source) {
@@ -42,7 +43,8 @@ function secretValue(namespace, source) {
       fill(value, error.message);
     }
   };
-  return [reference(namespace, source), h("details", h("summary", { onclick: show }, "Show value"), value)];
+  const mayRead = isKnownToBeAllowed({ verb: "get", kind: "Secret", namespace, name: source.name });
+  return [reference(namespace, source), mayRead && h("details", h("summary", { onclick: show }, "Show value"), value)];
 }
 
 function variableValue(namespace, { name, value, valueFrom }) {

@@ -72,8 +72,7 @@ function withoutRole() {
     "section",
     { class: "card stack" },
     h("p", "You are logged in as ", h("strong", userName()), ", but this user has no access to anything."),
-    h("p", 'Ask an administrator to grant you a role, on the page "Users and access".'),
-    h("div", h("button", { type: "button", onclick: () => location.reload() }, "Check again")),
+    h("p", 'Ask an administrator to grant you a role, on the page "Users and access". Then reload this page.'),
   );
 }
 

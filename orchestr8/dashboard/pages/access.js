@@ -1,10 +1,24 @@
 // The Users and access page: shows who has which role, grants and revokes roles, and manages token users.
 
-import { isBuiltIn, revoke, roleChooser, subjectName } from "../components/grants.js";
+import { isBuiltIn, revoke, roleChooser, subjectName, USERS_NAMESPACE } from "../components/grants.js";
 import { fieldRow, select, textInput } from "../components/inputs.js";
 import { listOrReason, scopeOption, textColumn } from "../components/object_parts.js";
-import { addDeveloperButton, addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
-import { action, api, command, dialog, field, h, may, notice, objectLink, path, section, table } from "../lib/ui.js";
+import { addDeveloperButton, addUserButton, userTable } from "../components/token_users.js";
+import {
+  action,
+  api,
+  command,
+  dialog,
+  field,
+  fieldError,
+  h,
+  may,
+  notice,
+  objectLink,
+  path,
+  section,
+  table,
+} from "../lib/ui.js";
 
 const TYPES = { TokenUser: "Token user", User: "Certificate user", Group: "Group", ServiceAccount: "ServiceAccount" };
 
@@ -137,20 +151,27 @@ function revokeButton({ binding, subject, subjects: revoked, name, type }, user)
 
 async function grantRole(page) {
   const type = select(Object.entries(TYPES));
-  const name = textInput({ required: true });
-  const { fields, grant } = await roleChooser(page);
+  const name = textInput({ name: "name", required: true });
+  const { fields, grant, isGranted } = await roleChooser(page);
   const body = [fieldRow(field("Type", type), field("Name", name)), fields];
-  const run = async () => grant(await findSubject(type.value, name.value.trim()));
+  const run = async () => {
+    const subject = await findSubject(type.value, name.value.trim());
+    if (await isGranted(subject)) throw fieldError("name", `${subject.name} already has this role in this scope.`);
+    await grant(subject);
+  };
   return dialog({ title: "Grant role", body, submit: "Grant", run });
 }
 
 async function findSubject(type, text) {
   if (type === "User" || type === "Group") return { kind: type, name: text };
   const [namespace, name, ...rest] = type === "TokenUser" ? [USERS_NAMESPACE, text] : text.split("/");
-  if (!namespace || !name || rest.length) throw new Error("Enter the ServiceAccount as NAMESPACE/NAME.");
+  if (!namespace || !name || rest.length) throw fieldError("name", "Enter the ServiceAccount as NAMESPACE/NAME.");
+  const subject = { kind: "ServiceAccount", namespace, name };
+  if (!(await may({ verb: "get", ...subject }))) return subject;
   await api.get(path("ServiceAccount", namespace, name)).catch((error) => {
-    if (error.status === 404) throw new Error(`${TYPES[type]} ${text} does not exist. Check the type and the name.`);
-    if (error.status !== 403) throw error;
+    if (error.status === 404)
+      throw fieldError("name", `${TYPES[type]} ${text} does not exist. Check the type and the name.`);
+    throw error;
   });
-  return { kind: "ServiceAccount", namespace, name };
+  return subject;
 }

@@ -22,6 +22,7 @@ import {
 } from "../lib/ui.js";
 
 const KINDS = ["LoadedImage", "Node", "Pod"];
+const PINNED_TAG = /:[^/@]+@/;
 const SYSTEM_IMAGE = /^localhost\/orchestr8-(haproxy|pause):/; // each node builds these for itself
 
 /** @param {Page} page */
@@ -59,27 +60,34 @@ export default async function (page) {
   ];
 }
 
-/** Adds the default registry and tag, as api/images/names.py does. */
+/** Adds the default registry and tag, as api/images/names.py does. A name with a tag and a digest keeps both. */
 function qualify(image) {
   const name = (/^([^/]*[.:][^/]*|localhost)\//.test(image) ? image : `docker.io/${image}`).replace(
     /^(?:index\.)?docker\.io\/([^/]+)$/,
     "docker.io/library/$1",
   );
-  return /:[^/]+$/.test(name) ? name.replace(/:[^/@]+@/, "@") : `${name}:latest`;
+  return /:[^/]+$/.test(name) ? name : `${name}:latest`;
 }
 
 function imageRows({ LoadedImage, Node, Pod }) {
   const rows = new Map();
-  const rowOf = (name) => {
+  // A release pins its image as NAME:TAG@DIGEST, while nodes report NAME:TAG and NAME@DIGEST separately.
+  const images = Pod.flatMap((pod) => allContainers(pod)).map(({ image }) => qualify(image));
+  const pinned = images.filter((name) => PINNED_TAG.test(name));
+  const tags = new Map(pinned.map((name) => [name.replace(PINNED_TAG, "@"), name.split("@")[0]]));
+  const rowName = (name) => (PINNED_TAG.test(name) ? name.split("@")[0] : (tags.get(name) ?? name));
+  const rowOf = (given) => {
+    const name = rowName(given);
     if (!rows.has(name)) rows.set(name, { name, nodes: new Set(), pods: [], nodeCount: Node.length });
     return rows.get(name);
   };
   for (const pod of Pod) {
-    for (const name of new Set(allContainers(pod).map(({ image }) => qualify(image)))) rowOf(name).pods.push(pod);
+    for (const name of new Set(allContainers(pod).map(({ image }) => rowName(qualify(image)))))
+      rowOf(name).pods.push(pod);
   }
   for (const node of Node) {
     for (const { names = [], sizeBytes } of node.status?.images ?? []) {
-      const shown = names.filter((name) => !name.includes("@") || rows.has(name));
+      const shown = names.filter((name) => !name.includes("@") || rows.has(rowName(name)));
       for (const name of shown.length ? shown : names.slice(0, 1)) {
         Object.assign(rowOf(name), { sizeBytes }).nodes.add(node.metadata.name);
       }

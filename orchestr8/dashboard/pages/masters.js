@@ -67,6 +67,8 @@ export default async function (page) {
   }
 
   async function readCertificates() {
+    if (!mayListBackups)
+      return fill(certificates, h("p", { class: "muted" }, "Only administrators may list certificates."));
     const report = await api.get(`${OWN}/certificates`, { signal: page.signal });
     holders.show([
       ...report.authorities.map((each) => ({ ...each, kind: "CA" })),
