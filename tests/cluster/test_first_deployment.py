@@ -58,7 +58,7 @@ def tab(fresh):
         main = tab.page.locator("main")
         expect(main).to_contain_text("There are no images yet")
         tab.page.get_by_role("navigation").get_by_role("link", name="Nodes").click()
-        main.get_by_role("link", name="Add node").first.click()
+        main.get_by_role("button", name="Add node").click()
         expect(main).to_contain_text("No node has joined")
         fresh.join("w1", _create_join_command(tab).removesuffix(" --start"))  # lab hosts have no systemd
         fresh.start_worker("w1")

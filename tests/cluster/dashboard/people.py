@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from orchestr8.util.dashboard_urls import page_address
 from tests.cluster.api import Api
+from tests.cluster.cluster import ORCHESTR8, Cluster
 
 SHOP = "shop"
 KUBECONFIG_OPTIONS = {"admin": (), "member": ("--user", "member"), "viewer": ("--viewer", "viewer")}
@@ -14,6 +15,13 @@ MEMBER_BINDING = {
     "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
     "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "member"}],
 }
+
+
+def new_user(cluster: Cluster, name: str) -> Api:
+    """Return the client of a certificate user who has no role yet."""
+    file = cluster.lab.directory / f"{name}.kubeconfig"
+    cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--user", name, "-o", str(file)])
+    return Api(cluster.inside, file)
 
 
 def login_link(api: Api, server: str, page: str = "") -> str:

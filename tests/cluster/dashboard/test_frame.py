@@ -145,6 +145,44 @@ def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
         expect(page.locator("main .notice")).to_be_visible()
 
 
+def test_workload_is_found_scaled_and_deleted_by_keyboard_alone(shop, visit):
+    shop.create(deployment("frame-keys", replicas=0, containers=[container()]))
+    page = visit("member").page
+    keyboard, dialog = page.keyboard, page.get_by_role("dialog")
+
+    def tab_to(control):
+        expect(control).to_be_visible()
+        for _ in range(40):
+            if control.evaluate("(control) => control === document.activeElement"):
+                return
+            keyboard.press("Tab")
+        raise AssertionError(f"the Tab key does not reach {control}")
+
+    def press(within, name):
+        tab_to(control := within.get_by_role("button", name=name, exact=True))
+        keyboard.press("Enter")
+        return control
+
+    keyboard.type(":frame-keys")
+    expect(dialog.get_by_role("option")).to_have_count(1)
+    keyboard.press("Enter")
+    expect(page.get_by_role("heading", level=1)).to_have_text("frame-keys")
+    delete = press(page.locator(".page-head"), "Delete")
+    press(dialog, "Cancel")
+    expect(delete).to_be_focused()
+    keyboard.press("Shift+Tab")
+    keyboard.press("Shift+Tab")
+    press(page.locator(".page-head"), "Scale")
+    tab_to(dialog.get_by_role("spinbutton"))
+    keyboard.press("ArrowUp")
+    keyboard.press("Enter")
+    expect(dialog).to_have_count(0)
+    assert shop.get("Deployment", "frame-keys")["spec"]["replicas"] == 1
+    press(page.locator(".page-head"), "Delete")
+    press(dialog, "Delete")
+    expect(page.locator("main")).to_contain_text("Deployment frame-keys was not found")
+
+
 def test_response_that_arrives_during_a_click_is_drawn_after_it(cluster, visit):
     page = visit("viewer").page
     page.evaluate(REDRAW_WHEN_PRESSED)

@@ -16,7 +16,7 @@ from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSet
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec
-from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.pod import Pod, PodSpec, PodStatus
 from orchestr8.master.controllers.network.overlay_mode import with_status
 from orchestr8.master.status.report import (
     cluster_status,
@@ -73,6 +73,15 @@ def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
         "node w2 is not ready: its worker is not responding. Next: if w2 is powered on, run there: orchestr8 doctor"
     ]
     assert one_line(LEADER, view) == "leading, term 7, 1/2 nodes ready"
+
+
+def test_pod_on_a_silent_node_is_not_counted_as_running() -> None:
+    def running(name: str) -> Pod:
+        metadata = ObjectMeta(name=name, namespace="default")
+        return Pod(metadata=metadata, spec=PodSpec(node_name=name), status=PodStatus(phase="Running"))
+
+    view = holding(node("w1", "True"), node("w2", "Unknown"), running("w1"), running("w2"))
+    assert cluster_status(LEADER, MEMBERS, ALL_THERE, view)["pods"] == {"Running": 1, "Unknown": 1}
 
 
 def test_node_pressure_and_usage_are_reported() -> None:
